@@ -9,7 +9,7 @@ import { Limiter } from '../util/limiter.js';
  * Limit on the requests that may still get a 401, one below CouchDB's lockout threshold. A password
  * can change at any time, and the browser or the app's `fetch` may add one that the plugin cannot see.
  */
-const MAX_UNCONFIRMED_REQUESTS = 4;
+export const MAX_UNCONFIRMED_REQUESTS = 4;
 
 /**
  * Once the credentials have worked, a request without a response stops counting after this time. It

@@ -5,9 +5,7 @@ import type { Socket } from 'node:net';
 import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import { getProperty } from '../util/guards.js';
-
-/** As many requests as the lockout guard lets run in parallel. */
-const CONNECTION_COUNT = 4;
+import { MAX_UNCONFIRMED_REQUESTS } from './lockout-guard.js';
 
 /** Shorter than the time for which servers usually wait for a request. */
 const MAX_IDLE_MS = 3_000;
@@ -72,7 +70,7 @@ export class SpareConnections {
     const { sockets, freeSockets } = this.#agent;
     const name = this.#agent.getName(options);
     const openCount = (sockets[name]?.length ?? 0) + (freeSockets[name]?.length ?? 0);
-    for (let count = openCount; count < CONNECTION_COUNT; count++) {
+    for (let count = openCount; count < MAX_UNCONFIRMED_REQUESTS; count++) {
       const socket = this.#connect(options);
       this.#nameBySocket.set(socket, name);
       const closeIfUnused = () => {

@@ -1,5 +1,7 @@
 // Skips the request for a diff if its result is almost certain. A wrong guess only costs time: the
 // target is sent revisions that it already has, and ignores them.
+//
+// Pulled revisions are not sent at all. For those, each checkpoint checks that there was no restore.
 import { messageOf } from '../errors.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';

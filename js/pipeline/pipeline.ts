@@ -325,7 +325,7 @@ export class Pipeline {
     );
   }
 
-  /** Reads a page, and removes the changes that are filtered out, superseded or echoes. */
+  /** Reads a page, and removes the changes that are filtered out, superseded or pulled. */
   async #readRelevantChanges(): Promise<ChangesPage> {
     const { source } = this.#context;
     const page = await this.#reader.next();

@@ -1,5 +1,5 @@
 // The result of comparing rows of a feed with a target. It has one object for each missing revision,
-// which the download, the progress and the upload records all refer to.
+// which the download and the progress refer to.
 import { RevisionSet } from './revision-set.js';
 import { isReplicable, leavesOfAll, missingRevisionsOf } from './revisions.js';
 import type { BulkDocsResult, DocLeaves, RevisionRef, RevsDiff } from './types.js';

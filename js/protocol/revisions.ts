@@ -86,10 +86,6 @@ export function missingRevisionsOf(diff: RevsDiff): RevisionRef[] {
   });
 }
 
-export function isMissingIn(diff: RevsDiff, { id, rev }: RevisionRef): boolean {
-  return Boolean(diff[id]?.missing?.includes(rev));
-}
-
 /** Creates an object without a prototype, so that IDs such as `constructor` are ordinary keys. */
 export function createDictionary<T>(): Record<string, T> {
   const dictionary: Record<string, T> = {};

@@ -298,7 +298,7 @@ export class AttemptStartup {
       : resolveWithin(guessing, MAX_GUESS_WAIT_MS, this.#options.signal);
   }
 
-  /** Starts the speculative pipeline. If its first request fails, PouchDB's login follows. */
+  /** Starts the speculative pipeline. If its first request fails or is slow, PouchDB's login follows. */
   async #logInWithFeed(source: HttpDatabase, start: Guess): Promise<void> {
     const { signal } = this.#options;
     const login = new FeedLogin(signal);
@@ -315,7 +315,10 @@ export class AttemptStartup {
     await (hasStatus(failure.error, 404) ? source.createIfAllowed() : source.ensureExists());
   }
 
-  /** After a login with the feed, documents are about to be requested. They get the open connections. */
+  /**
+   * Ends the wait of a `sync`'s push. After a login with the feed, the first downloads get the open
+   * connections, so it lasts until they are queued or the checkpoints are read.
+   */
   #letOtherDirectionStart(): void {
     if (!this.#speculative?.login) this.#direction.hooks.onFirstRequestsSent();
   }

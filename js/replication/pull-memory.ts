@@ -5,14 +5,13 @@
 // that lacks the revision then lacks that checkpoint too. earlier-pull.ts checks for that.
 import type { ChangesPage } from '../routes/feed/types.js';
 import type { Database } from '../routes/choose-route.js';
-import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { findSession, type CheckpointDoc } from '../protocol/checkpoint.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
 import { revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
-import type { CheckpointLog } from './checkpoint-log.js';
+import { MAX_RECENT_REVISIONS, type CheckpointLog } from './checkpoint-log.js';
 
 /** The limit for all databases together. It fits about 120,000 revisions with UUIDs as IDs. */
 const MAX_CHARACTERS = 10_000_000;
@@ -132,7 +131,7 @@ export class PullRecorder {
       checkpointSeq,
       updateSeq: Math.max(base?.updateSeq ?? 0, this.#updateSeq),
       keys,
-      newest: Array.from(newest).slice(-BUILTIN_BATCH_SIZE),
+      newest: Array.from(newest).slice(-MAX_RECENT_REVISIONS),
     });
   }
 }

@@ -5,7 +5,7 @@
 // revision only counts as lost if that read does not find it either, and purges do not explain it.
 import { matchByDocument, isBulkGetResult } from '../protocol/bulk-get.js';
 import { purgeCountOf } from '../protocol/database-info.js';
-import { isMissingIn, toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
+import { toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { isArrayOf } from '../util/guards.js';
 import type { Database } from './choose-route.js';
@@ -35,7 +35,7 @@ export async function findLoss(
   options: LossOptions,
 ): Promise<Loss> {
   const diff = await database.revsDiff(toRevsDiffRequest(revisions.map(toDocLeaves)));
-  const missing = revisions.filter((revision) => isMissingIn(diff, revision));
+  const missing = revisions.filter(({ id, rev }) => diff[id]?.missing?.includes(rev));
   return confirmLoss(database, missing, options);
 }
 

@@ -24,8 +24,8 @@ export function createPouchWrite(
   slicer: CallSlicer | undefined,
   bulkDocs: (docs: Doc[]) => Promise<BulkDocsResult[]>,
 ): WriteFunction {
-  // In Node and in workers, one large write is faster than many small ones.
   const maxDocsPerCall = slicer?.maxDocs ?? Infinity;
+  // In Node and in workers, one large write is faster than many small ones.
   let docsPerCall = isMainThread ? MAIN_THREAD_LIMITS.firstCount : maxDocsPerCall;
   return async (tally, { signal, restoreAttachments }) => {
     const writeGroup = (docs: Doc[]) =>

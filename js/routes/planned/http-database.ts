@@ -46,6 +46,7 @@ import {
 } from '../../protocol/database-info.js';
 import type { DiffFunction } from '../../protocol/diff-result.js';
 import { documentPath } from '../../protocol/paths.js';
+import { isCouchDBSeq } from '../../protocol/sequences.js';
 import type {
   DatabaseInfo,
   Doc,
@@ -145,6 +146,7 @@ export class HttpDatabase extends BaseDatabase {
   #timelyInfo: Promise<DatabaseInfo | undefined> | undefined;
   #latestInfo: DatabaseInfo | undefined;
   #hasRequestedInfo = false;
+  #hasCouchDBFeed = false;
   #serverInfo: Promise<ServerInfo | undefined> | undefined;
   #rootResponse: Promise<HttpResponse> | undefined;
   /** `GET /` failed in a way that may be temporary, so the next attempt sends it again. */
@@ -545,6 +547,7 @@ export class HttpDatabase extends BaseDatabase {
   override forgetInfo(): void {
     this.#info = undefined;
     this.#timelyInfo = undefined;
+    this.#latestInfo = undefined;
   }
 
   /** With `skip_setup`, errors are ignored: PouchDB sends no request, and a gateway may forbid it. */
@@ -633,6 +636,18 @@ export class HttpDatabase extends BaseDatabase {
     // If both were requested, one positive response is enough. The other may be a round trip later.
     if (await Promise.race(this.#serverInfo ? [hasShards, welcomes()] : [hasShards])) return true;
     return (await hasShards) || welcomes();
+  }
+
+  /**
+   * Whether the feed that was the login looks like CouchDB's. That is known a round trip before
+   * {@link isCouchDB}, and is enough to choose a read, which has a fallback.
+   */
+  get hasCouchDBFeed(): boolean {
+    return this.#hasCouchDBFeed;
+  }
+
+  recordLoginSeq(seq: Seq): void {
+    this.#hasCouchDBFeed = isCouchDBSeq(seq);
   }
 
   /** Returns the same value as PouchDB's `id()`. It is cached. */

@@ -214,6 +214,19 @@ describe('if the feed is the login', () => {
     });
   }
 
+  test('an edit is uploaded although the feed never responds', async (t) => {
+    const { couch, url, db } = await setup(t);
+    await db.sync(REMOTES['the URL'](url));
+    await db.put({ _id: 'edit' });
+    couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: faults.hang() });
+
+    const sync = db.sync(REMOTES['the URL'](url), LIVE);
+    await sleep(4_000);
+    sync.cancel();
+
+    assert.ok(couch.db('db').docs.has('edit'));
+  });
+
   test('a cancelled sync sends nothing else', async (t) => {
     const { couch, url, db, failAll } = await setup(t);
     failAll(faults.hang());

@@ -86,8 +86,8 @@ export class PlannedDownloader implements Downloader {
   async #openJob(firstCount: number): Promise<Job<RevisionDownload>> {
     const { source, pluginOptions, stats } = this.#context;
     const { readsLatest = false } = this.#options;
-    const { hasCouchDBFeed } = source.capabilities;
-    // `GET /db` follows such a feed. Its sizes are only worth that round trip for a backlog.
+    const { hasCouchDBFeed } = source;
+    // After such a login, the size of the documents is a round trip away. Only a backlog needs it.
     const needsInfo = !hasCouchDBFeed || firstCount > BUILTIN_BATCH_SIZE;
     if (hasCouchDBFeed && needsInfo && this.#isTargetEmpty && !source.latestInfo)
       source.prepareReads();
