@@ -105,10 +105,14 @@ export class AttemptStartup {
     throwIfAborted(this.#options.signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
+    const finding = this.#findStart(replicationId, actualId);
     // The plain route sends one request at a time.
-    const validation = remoteState?.remote.server && this.#earlierPull?.validate();
-    const { checkpointer, startingPoint } = await this.#findStart(replicationId, actualId);
-    const areSkipsValid = await (validation ?? this.#earlierPull?.validate() ?? true);
+    if (!remoteState?.remote.server) await finding;
+    const validation = this.#earlierPull?.validate() ?? true;
+    const [{ checkpointer, startingPoint }, areSkipsValid] = await Promise.all([
+      finding,
+      validation,
+    ]);
     this.#checkpointer = checkpointer;
     const isTargetEmpty = await this.#isTargetEmpty();
     const wasServerBehind = await this.#handleServerBehind(startingPoint);
@@ -263,7 +267,7 @@ export class AttemptStartup {
     // only two requests are sent at first.
     if (guess && !this.#speculative?.login) await databasesExist;
     const actualId = this.#identify();
-    this.#letOtherDirectionStart();
+    this.#onFirstRequestsSent();
     await databasesExist;
     if (!guess) this.#startSpeculatively(await this.#guessFirstPush());
     return { replicationId: await actualId, actualId };
@@ -319,8 +323,8 @@ export class AttemptStartup {
    * Ends the wait of a `sync`'s push. After a login with the feed, the first downloads get the open
    * connections, so it lasts until they are queued or the checkpoints are read.
    */
-  #letOtherDirectionStart(): void {
-    if (!this.#speculative?.login) this.#direction.hooks.onFirstRequestsSent();
+  #onFirstRequestsSent(): void {
+    if (!this.#speculative?.login) this.#direction.hooks.letOtherDirectionStart();
   }
 
   async #ensureDatabasesExist(): Promise<void> {
@@ -389,9 +393,9 @@ export class AttemptStartup {
     const checkpointer = this.#createCheckpointer(replicationId);
     await this.#direction.saveSince(checkpointer, this.#feedGuard);
     const reading = checkpointer.read();
-    this.#letOtherDirectionStart();
+    this.#onFirstRequestsSent();
     const startingPoint = await reading;
-    this.#direction.hooks.onFirstRequestsSent();
+    this.#direction.hooks.letOtherDirectionStart();
     if ((await actualId) !== replicationId) {
       throw new RestartRequiredError('The server at this URL has been replaced');
     }
@@ -431,9 +435,7 @@ export class AttemptStartup {
 
   #replacePipeline(start: PipelineStart): RunningPipeline {
     if (this.#speculative) {
-      this.#direction.context.log.debug(
-        'The checkpoints differ from the guess; reading the feed again',
-      );
+      this.#direction.context.log.debug('The guess was not confirmed; reading the feed again');
       this.#speculative.controller.abort();
     }
     return this.#startPipeline(start);
@@ -472,7 +474,7 @@ export class AttemptStartup {
       onPosition: (seq) => this.#feedGuard.recordPosition(seq),
       onReconnect: (interruption) => this.#onReconnect(interruption),
       login,
-      onPrefetch: login && (() => this.#direction.hooks.onFirstRequestsSent()),
+      onPrefetch: login && (() => this.#direction.hooks.letOtherDirectionStart()),
       signal: controller.signal,
     });
     return { start, pipeline, observer, controller, login };

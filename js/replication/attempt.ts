@@ -143,6 +143,11 @@ export class Attempt implements PushAttempt {
     return this.#batch;
   }
 
+  /** Whether a batch has changes from before the end of the feed was first reached. */
+  #isInitialFeed({ origin }: Batch): boolean {
+    return origin === 'feed' && !this.#hasReachedEnd;
+  }
+
   /** Call this before further work. Without any, the end of the attempt or `onIdle` has the error. */
   #reportFailure(): void {
     const error = this.#direction.stages.retryQueue.takeUnreportedError();
@@ -163,7 +168,7 @@ export class Attempt implements PushAttempt {
     });
     this.#hasBatchWritten = false;
     const { page, origin } = this.#batch;
-    if (origin === 'feed' && !this.#hasReachedEnd) this.#pullRecorder?.addPage(page);
+    if (this.#isInitialFeed(this.#batch)) this.#pullRecorder?.addPage(page);
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
     if (origin === 'feed') progress.startBatch(page.changes, await this.#countChangesAfter(page));
     return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
@@ -209,8 +214,7 @@ export class Attempt implements PushAttempt {
     const { changes } = batch.page;
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
-    if (batch.origin === 'feed' && !this.#hasReachedEnd)
-      this.#pullRecorder?.addDownloads(diff.missing);
+    if (this.#isInitialFeed(batch)) this.#pullRecorder?.addDownloads(diff.missing);
     stats.progress.recordDiff(changes, diff.missing, diff.failed);
     if (!diff.missing.isEmpty && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();

@@ -20,7 +20,7 @@ const MAX_RESPONSE_AGE_MS = 500;
 const MAX_WRITE_CONFLICTS = 5;
 
 /** As many as PouchDB compares in one request. */
-export const MAX_RECENT_REVISIONS = 100;
+export const MAX_SAMPLED_REVISIONS = 100;
 
 export interface CheckpointLogOptions {
   database: Database;
@@ -71,7 +71,7 @@ export class CheckpointLog {
 
   /** Adds revisions that the database has. */
   addRevisions(revisions: RevisionRef[]): void {
-    this.#recentRevisions = [...this.#recentRevisions, ...revisions].slice(-MAX_RECENT_REVISIONS);
+    this.#recentRevisions = [...this.#recentRevisions, ...revisions].slice(-MAX_SAMPLED_REVISIONS);
   }
 
   /** Reads the starting point. A write before this call, for `since`, discards the history. */

@@ -21,7 +21,7 @@ import { leavesOfAll } from '../protocol/revisions.js';
 import { isRelativeSeq } from '../protocol/sequences.js';
 import type { DocLeaves, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted, withGracePeriod } from '../util/async.js';
-import { CheckpointLog, MAX_RECENT_REVISIONS } from './checkpoint-log.js';
+import { CheckpointLog, MAX_SAMPLED_REVISIONS } from './checkpoint-log.js';
 import type { EarlierPull } from './earlier-pull.js';
 import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
@@ -220,7 +220,10 @@ export class Checkpointer {
     );
   }
 
-  /** Call this at the end of the feed. From then on, a checkpoint after a transfer is urgent. */
+  /**
+   * Call this at the end of the feed, after {@link flush} has confirmed the skips of an earlier pull.
+   * From then on, a checkpoint after a transfer is urgent.
+   */
   markCaughtUp(): void {
     this.#hasCaughtUp = true;
     this.#options.earlierPull?.end();
@@ -238,7 +241,7 @@ export class Checkpointer {
     const { source } = this.#options;
     // The app's own `changes` may decrypt IDs, and a lookup would reveal them.
     if (!source.isRemote || !source.isUnmodified('changes')) return;
-    this.#sourceLog?.addRevisions(leavesOfAll(changes.slice(-MAX_RECENT_REVISIONS)));
+    this.#sourceLog?.addRevisions(leavesOfAll(changes.slice(-MAX_SAMPLED_REVISIONS)));
   }
 
   /**

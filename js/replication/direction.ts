@@ -26,10 +26,8 @@ export interface DirectionHooks {
   computeReplicationId(sourceId: string, targetId: string): Promise<string>;
   /** Resolves when this direction may send its first requests. */
   waitForTurn(): Promise<void>;
-  /**
-   * Is called when the first requests have been sent, or will not be. It may be called repeatedly.
-   */
-  onFirstRequestsSent(): void;
+  /** Ends the other direction's {@link waitForTurn}. It may be called repeatedly. */
+  letOtherDirectionStart(): void;
   /** Is called if the server's checkpoint is older than expected, so it may have been restored. */
   onRemoteBehind(): Promise<void>;
   /** Is called when a diff has found revisions to transfer. */

@@ -11,7 +11,7 @@ import { revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
-import { MAX_RECENT_REVISIONS, type CheckpointLog } from './checkpoint-log.js';
+import { MAX_SAMPLED_REVISIONS, type CheckpointLog } from './checkpoint-log.js';
 
 /** The limit for all databases together. It fits about 120,000 revisions with UUIDs as IDs. */
 const MAX_CHARACTERS = 10_000_000;
@@ -124,6 +124,7 @@ export class PullRecorder {
     const keys = (base?.keys ?? '') + this.#keys.slice(0, coveredLength);
     if (keys.length < (previous?.keys.length ?? 0) || keys.length > MAX_CHARACTERS) return;
     this.#keys = this.#keys.slice(coveredLength);
+    // The log lists the same objects until newer ones have replaced them.
     const newest = new Set([...(base?.newest ?? []), ...log.recentRevisions]);
     store(this.#pairKey, {
       checkpointId: log.id,
@@ -131,7 +132,7 @@ export class PullRecorder {
       checkpointSeq,
       updateSeq: Math.max(base?.updateSeq ?? 0, this.#updateSeq),
       keys,
-      newest: Array.from(newest).slice(-MAX_RECENT_REVISIONS),
+      newest: Array.from(newest).slice(-MAX_SAMPLED_REVISIONS),
     });
   }
 }

@@ -151,7 +151,7 @@ export class Replicator {
     const controller = this.#controller;
     this.#controller = createAbortController();
     controller.abort();
-    if (this.#state.phase.name !== 'starting') hooks.onFirstRequestsSent();
+    if (this.#state.phase.name !== 'starting') hooks.letOtherDirectionStart();
     if (!isStopping(this.#state)) return;
     activeTask.remove();
     hooks.onStopped();

@@ -236,7 +236,7 @@ class ReplicationGroup {
   #createHooks(
     direction: DirectionParams,
     turn: Promise<void>,
-    onFirstRequestsSent: () => void,
+    letOtherDirectionStart: () => void,
   ): DirectionHooks {
     const { PouchDB, builtinReplicate } = this.#params;
     const { source, target, options } = direction;
@@ -245,7 +245,7 @@ class ReplicationGroup {
       computeReplicationId: (sourceId, targetId) =>
         computeReplicationId({ PouchDB, builtinReplicate, sourceId, targetId, options }),
       waitForTurn: () => turn,
-      onFirstRequestsSent,
+      letOtherDirectionStart,
       onRemoteBehind: () => this.#onRemoteBehind(direction),
       onRevisionsMissing: () => this.#status.onTransferStarted(direction),
       onPresent: (revisions) => {

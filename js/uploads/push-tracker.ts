@@ -155,20 +155,21 @@ export class PushTracker implements UploadHints {
    * @param seq - `undefined` while another tab may still write at earlier sequences.
    */
   async advance(changes: Change[], seq: Seq | undefined): Promise<void> {
-    const missing = this.#unconfirmed.list();
-    this.#unconfirmed.clear();
+    const unconfirmed = this.#unconfirmed;
+    this.#unconfirmed = new RevisionSet();
     // While the watermark cannot advance, every push reads the same rows. Store their hashes once.
     const records = seq === undefined ? this.#earlierRecords : undefined;
     const isRecorded = (change: Change) =>
       records !== undefined && leavesOnServer(change, records).length === change.changes.length;
     const newChanges = changes.filter((change) => !isRecorded(change));
     const position = seq === undefined ? this.#position : seqNumber(seq);
-    await this.#record({ ...presentLeaves(newChanges, missing), missing }, position);
+    const missing = unconfirmed.list();
+    await this.#record({ ...presentLeaves(newChanges, unconfirmed), missing }, position);
   }
 
   /** Records that the server now has all leaves of these finished changes, except `missing`. */
   async recordPresent(changes: Change[], missing: RevisionRef[]): Promise<void> {
-    await this.#record(presentLeaves(changes, missing), this.#position);
+    await this.#record(presentLeaves(changes, new RevisionSet(missing)), this.#position);
   }
 
   async #loadRecords(): Promise<UploadRecordView> {
@@ -194,8 +195,7 @@ function leavesOnServer(change: Change, records: UploadRecordView): RevisionRef[
   return leavesOf(change).filter((leaf) => records.isOnServer(leaf, change.seq));
 }
 
-function presentLeaves(changes: Change[], missing: RevisionRef[]): RecordUpdate {
-  const unconfirmed = new RevisionSet(missing);
+function presentLeaves(changes: Change[], unconfirmed: RevisionSet): RecordUpdate {
   return {
     present: leavesOfAll(changes).filter((leaf) => !unconfirmed.has(leaf)),
     presentSeq: changes.reduce((max, { seq }) => Math.max(max, seqNumber(seq)), 0),

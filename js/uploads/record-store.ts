@@ -222,6 +222,7 @@ export class UploadRecordStore {
       const state = { ...before };
       await change(state);
       droppedChunks = { from: before.firstChunk, to: state.firstChunk };
+      // Most changes add hashes, which shows without serializing them.
       hasChanged =
         state.hashes.length !== before.hashes.length ||
         JSON.stringify(state) !== JSON.stringify(before);

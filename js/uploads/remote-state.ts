@@ -89,8 +89,7 @@ export class RemoteState {
 
   /** Whether all leaves of a local change have just been pulled. */
   wasPulled({ id, changes }: DocLeaves): boolean {
-    const pulled = this.#recentlyPulled;
-    return pulled.hasDocument(id) && changes.every(({ rev }) => pulled.has({ id, rev }));
+    return changes.every(({ rev }) => this.#recentlyPulled.has({ id, rev }));
   }
 
   /**

@@ -1,7 +1,7 @@
 // Decides which of the revisions that the server lacks are reported to the app. The others stay
 // recorded as missing, because a restore check would otherwise take them for lost.
-import { RevisionSet } from '../protocol/revision-set.js';
 import pMap from 'p-map';
+import { RevisionSet } from '../protocol/revision-set.js';
 import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from '../routes/plain/pouch-database.js';
 import type { RevisionRef } from '../protocol/types.js';
 import type { UploadRecordStore } from './record-store.js';

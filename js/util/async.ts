@@ -151,9 +151,9 @@ export function fromCallback<T>(
 export function resolveWithin<T>(
   promise: Promise<T>,
   timeoutMs: number,
-  signal: AbortSignal,
+  signal?: AbortSignal,
 ): Promise<T | undefined> {
-  const timer = createChildController(signal);
+  const timer = signal ? createChildController(signal) : createAbortController();
   const timeout = sleep(timeoutMs, timer.signal).then(() => undefined);
   return Promise.race([promise, timeout]).finally(() => timer.abort());
 }

@@ -130,7 +130,7 @@ export class PouchChangesReader implements ChangesReader {
     const feed = source.pouch.changes(query);
     this.#currentFeed = feed;
     const emitted: Change[] = [];
-    // The code of an app or of another adapter may use a row again.
+    // A local adapter creates a row for this feed alone. Other code may use its rows again.
     const isOwnRow = !source.isRemote && !source.hasCustomFeed;
     const onRow = (row: RawChange, pending?: number) => {
       const seq = row.seq ?? this.#since;

@@ -33,13 +33,7 @@ import type {
   RevsDiff,
   RevsDiffRequest,
 } from '../../protocol/types.js';
-import {
-  createAbortController,
-  fromCallback,
-  Notifier,
-  sleep,
-  throwIfAborted,
-} from '../../util/async.js';
+import { fromCallback, Notifier, resolveWithin, sleep, throwIfAborted } from '../../util/async.js';
 import { clone } from '../../util/clone.js';
 import { getProperty, isArrayOf, isRecord } from '../../util/guards.js';
 import { totalJsonLength } from '../../util/json.js';
@@ -155,9 +149,7 @@ export class RemotePouchDatabase extends PouchDatabase {
 
   /** With `skip_setup`, PouchDB's push never sends `GET /db`, so it must not depend on an answer. */
   override optionalInfo(): Promise<DatabaseInfo | undefined> {
-    const timer = createAbortController();
-    const timeout = sleep(MAX_OPTIONAL_WAIT_MS, timer.signal).then(() => undefined);
-    return Promise.race([this.info(), timeout]).finally(() => timer.abort());
+    return resolveWithin(this.info(), MAX_OPTIONAL_WAIT_MS);
   }
 
   override async revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {

@@ -646,7 +646,7 @@ export class HttpDatabase extends BaseDatabase {
     return this.#hasCouchDBFeed;
   }
 
-  recordLoginSeq(seq: Seq): void {
+  recordFeedSeq(seq: Seq): void {
     this.#hasCouchDBFeed = isCouchDBSeq(seq);
   }
 

@@ -1,7 +1,7 @@
 // Downloads the documents of one attempt from a server. All revisions are items of one job, so the
 // planner prefetches across batches, and one buffer covers documents and attachments.
-import { BUILTIN_BATCH_SIZE } from '../../../options.js';
 import pMap from 'p-map';
+import { BUILTIN_BATCH_SIZE } from '../../../options.js';
 import type { HttpDatabase } from '../http-database.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
@@ -9,7 +9,7 @@ import { canGunzip } from '../../../platform/gzip.js';
 import { matchByDocument } from '../../../protocol/bulk-get.js';
 import { averageDocBytes } from '../../../protocol/database-info.js';
 import { attachmentsOf, revisionOf } from '../../../protocol/revisions.js';
-import type { BulkGetResult, Doc, RevisionRef } from '../../../protocol/types.js';
+import type { BulkGetResult, DatabaseInfo, Doc, RevisionRef } from '../../../protocol/types.js';
 import { awaitLater, throwIfAborted } from '../../../util/async.js';
 import { restoreAttachments } from '../../download/restore.js';
 import { totalStubBytes } from '../../download/stubs.js';
@@ -86,14 +86,9 @@ export class PlannedDownloader implements Downloader {
   async #openJob(firstCount: number): Promise<Job<RevisionDownload>> {
     const { source, pluginOptions, stats } = this.#context;
     const { readsLatest = false } = this.#options;
-    const { hasCouchDBFeed } = source;
-    // After such a login, the size of the documents is a round trip away. Only a backlog needs it.
-    const needsInfo = !hasCouchDBFeed || firstCount > BUILTIN_BATCH_SIZE;
-    if (hasCouchDBFeed && needsInfo && this.#isTargetEmpty && !source.latestInfo)
-      source.prepareReads();
     const [info, isCouchDB] = await Promise.all([
-      needsInfo ? source.cachedInfo() : source.latestInfo,
-      !readsLatest && (hasCouchDBFeed || source.isCouchDB()),
+      this.#waitForInfo(firstCount),
+      !readsLatest && (source.hasCouchDBFeed || source.isCouchDB()),
     ]);
     const job: Job<RevisionDownload> = new Job({
       server: source,
@@ -113,6 +108,19 @@ export class PlannedDownloader implements Downloader {
       signal: this.#options.signal,
     });
     return job;
+  }
+
+  /**
+   * Returns the information with the size of the documents. If the feed was the login, that arrives a
+   * round trip after the first rows, so only a backlog waits for it.
+   */
+  async #waitForInfo(revisionCount: number): Promise<DatabaseInfo | undefined> {
+    const { source } = this.#context;
+    if (!source.hasCouchDBFeed) return source.cachedInfo();
+    if (revisionCount <= BUILTIN_BATCH_SIZE) return source.latestInfo;
+    // The CORS preflight fits into that wait.
+    if (this.#isTargetEmpty && !source.latestInfo) source.prepareReads();
+    return source.cachedInfo();
   }
 
   async #send(planned: Request, job: Job<RevisionDownload>): Promise<void> {

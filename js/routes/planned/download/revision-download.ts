@@ -44,8 +44,8 @@ export class RevisionDownload {
   #lacking: LackingAttachment[] = [];
   #attachmentError: unknown;
   #sharesAttachment = false;
-  /** Set if the attachments are not downloaded. It takes the place of the documents. */
-  #skipped: { deferred: LackingFiles[] } | undefined;
+  /** Set if the download has ended early. These files are then delivered instead of documents. */
+  #deferredFiles: LackingFiles[] | undefined;
 
   constructor(revision: RevisionRef, source: HttpDatabase) {
     this.revision = revision;
@@ -63,7 +63,7 @@ export class RevisionDownload {
 
   /** What the planner has to know to choose the next request. */
   get plannerOutcome(): Outcome {
-    if (this.#skipped) return 'done';
+    if (this.#deferredFiles) return 'done';
     if (this.#outcome.type !== 'found') return this.#outcome.type;
     if (!this.lacksAttachments) return 'done';
     const stubs = this.#lacking.map(({ name, stub }): [string, Attachment] => [name, stub]);
@@ -82,8 +82,8 @@ export class RevisionDownload {
    */
   moveTo(result: FetchResult): void {
     const { revision } = this;
-    if (this.#skipped) {
-      result.deferred.push(...this.#skipped.deferred);
+    if (this.#deferredFiles) {
+      result.deferred.push(...this.#deferredFiles);
     } else if (!this.lacksAttachments) {
       addOutcome(result, revision, this.#outcome);
     } else if (this.#lacking.some(({ shared }) => shared.isRevisionMissing)) {
@@ -131,13 +131,13 @@ export class RevisionDownload {
 
   /** Ends the download without the attachments. */
   defer(deferred: LackingFiles[]): void {
-    this.#skipped = { deferred };
+    this.#deferredFiles = deferred;
   }
 
   /** Ends the download without a result if no attachment is needed, and returns whether it has. */
   skipUnless(isNeeded: NonNullable<DownloaderOptions['isNeeded']>): boolean {
     if (this.#lacking.some(({ stub }) => isNeeded(this.revision, stub.digest))) return false;
-    this.#skipped = { deferred: [] };
+    this.#deferredFiles = [];
     return true;
   }
 

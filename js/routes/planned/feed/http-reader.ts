@@ -611,7 +611,7 @@ export class HttpChangesReader implements ChangesReader {
     if (rows.length > 0) this.#scannedSeq = undefined;
     this.#firstPage = this.#firstPage?.concat(rows);
     this.#options.onPosition?.(this.#buffer.lastSeq);
-    if (this.#options.login) this.#options.source.recordLoginSeq(this.#buffer.lastSeq);
+    if (this.#options.login) this.#options.source.recordFeedSeq(this.#buffer.lastSeq);
     this.#adaptToBodies(rows);
     this.#updated.notifyAll();
   }
