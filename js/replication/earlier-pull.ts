@@ -5,13 +5,20 @@
 // each checkpoint up to the end of the feed. A later restore loses the push's own checkpoint.
 //
 // No checkpoint reveals a restore just before it was written, or behind a cache. So the server's
-// `update_seq` must not have gone back either, and the newest revisions are looked up.
+// `update_seq` must not have gone back either, and the newest revision of every shard is looked up: a
+// shard that has lost any pulled revision has lost that one too.
 import type { Database } from '../routes/choose-route.js';
 import { RestartRequiredError } from '../errors.js';
 import { purgeCountOf } from '../protocol/database-info.js';
-import { revisionKey, toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
+import {
+  parseRevisionKey,
+  revisionKey,
+  toDocLeaves,
+  toRevsDiffRequest,
+} from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { DocLeaves } from '../protocol/types.js';
+import { hasAlignedShards, HASH_RANGE_COUNT, hashRangeOf } from '../protocol/shards.js';
+import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { isArray } from '../util/guards.js';
 import { covers, type PullMemory } from './pull-memory.js';
 
@@ -21,14 +28,18 @@ const MIN_REVISIONS = 200;
 export class EarlierPull {
   readonly #remote: Database;
   readonly #memory: PullMemory;
-  readonly #keys: Set<unknown>;
+  readonly #keys: Set<string>;
+  /** The revisions that have yet to be looked up. */
+  #newest: RevisionRef[];
   #hasSkipped = false;
 
   constructor(remote: Database, memory: PullMemory) {
-    const keys: unknown = JSON.parse(`[${memory.keys.slice(1)}]`);
+    const parsed: unknown = JSON.parse(`[${memory.keys.slice(1)}]`);
+    const keys = isArray(parsed) && parsed.length >= MIN_REVISIONS ? parsed.map(String) : [];
     this.#remote = remote;
     this.#memory = { ...memory, keys: '' };
-    this.#keys = new Set(isArray(keys) && keys.length >= MIN_REVISIONS ? keys : []);
+    this.#keys = new Set(keys);
+    this.#newest = selectNewestOfEachShard(keys);
   }
 
   /** Whether all leaves of a local change were pulled. If so, the caller is taken to skip it. */
@@ -47,8 +58,9 @@ export class EarlierPull {
     if (this.#keys.size === 0) return true;
     const isValid = await this.#hasCheckpointAnd(async () => {
       const info = await this.#remote.optionalInfo();
+      if (!info || !hasAlignedShards(info)) return false;
       // PouchDB would upload a purged revision again.
-      if (!info || purgeCountOf(info) > 0) return false;
+      if (purgeCountOf(info) > 0) return false;
       return seqNumber(info.update_seq) >= this.#memory.updateSeq;
     });
     if (!isValid) this.end();
@@ -64,8 +76,8 @@ export class EarlierPull {
   async confirmSkips(): Promise<void> {
     if (!this.#hasSkipped) return;
     const isValid = await this.#hasCheckpointAnd(async () => {
-      const rows = this.#memory.newest.map(toDocLeaves);
-      this.#memory.newest = [];
+      const rows = this.#newest.map(toDocLeaves);
+      this.#newest = [];
       if (rows.length === 0) return true;
       const diff = await this.#remote.revsDiff(toRevsDiffRequest(rows));
       return Object.keys(diff).length === 0;
@@ -93,4 +105,21 @@ export class EarlierPull {
       return false;
     }
   }
+}
+
+/**
+ * Returns the last revision of each hash range. A feed lists each shard in the order of its writes,
+ * but may list one shard after the other, so the feed's last rows would not do.
+ *
+ * @param keys - In the order of the feed.
+ */
+function selectNewestOfEachShard(keys: readonly string[]): RevisionRef[] {
+  const newestByRange = new Map<number, RevisionRef>();
+  for (const key of [...keys].reverse()) {
+    const revision = parseRevisionKey(key);
+    const range = hashRangeOf(revision.id);
+    if (!newestByRange.has(range)) newestByRange.set(range, revision);
+    if (newestByRange.size === HASH_RANGE_COUNT) break;
+  }
+  return Array.from(newestByRange.values());
 }

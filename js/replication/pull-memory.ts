@@ -9,9 +9,8 @@ import { findSession, type CheckpointDoc } from '../protocol/checkpoint.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
 import { revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
-import { MAX_SAMPLED_REVISIONS, type CheckpointLog } from './checkpoint-log.js';
+import type { CheckpointLog } from './checkpoint-log.js';
 
 /** The limit for all databases together. It fits about 120,000 revisions with UUIDs as IDs. */
 const MAX_CHARACTERS = 10_000_000;
@@ -27,10 +26,11 @@ export interface PullMemory {
   checkpointSeq: number;
   /** The number of the server's `update_seq` was at least this. */
   updateSeq: number;
-  /** The revisions' keys as JSON strings, each with a leading comma. A set needs more memory. */
+  /**
+   * The revisions' keys in the order of the feed, as JSON strings with leading commas. A set needs
+   * more memory.
+   */
   keys: string;
-  /** The last revisions of the feed, which a restore loses first. */
-  newest: RevisionRef[];
 }
 
 /** One for each pair of databases, least recently updated first. */
@@ -124,15 +124,12 @@ export class PullRecorder {
     const keys = (base?.keys ?? '') + this.#keys.slice(0, coveredLength);
     if (keys.length < (previous?.keys.length ?? 0) || keys.length > MAX_CHARACTERS) return;
     this.#keys = this.#keys.slice(coveredLength);
-    // The log lists the same objects until newer ones have replaced them.
-    const newest = new Set([...(base?.newest ?? []), ...log.recentRevisions]);
     store(this.#pairKey, {
       checkpointId: log.id,
       sessionId,
       checkpointSeq,
       updateSeq: Math.max(base?.updateSeq ?? 0, this.#updateSeq),
       keys,
-      newest: Array.from(newest).slice(-MAX_SAMPLED_REVISIONS),
     });
   }
 }

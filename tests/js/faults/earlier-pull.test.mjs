@@ -12,7 +12,8 @@ import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
 const NOTE_COUNT = 210;
-const SAMPLE_SIZE = 100;
+/** One for each hash range. */
+const SAMPLE_SIZE = 64;
 const CHECKPOINT_READ = { method: 'GET', path: /_local/ };
 const CHECKPOINT_WRITE = { method: 'PUT', path: /_local/ };
 
@@ -186,6 +187,26 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
     await scene.assertRepairedByPush();
   });
 
+  for (const shardCount of [2, 3, 8]) {
+    test(`if it was the newest in the first of ${shardCount} shards`, async (t) => {
+      const { couch, database, url } = await setupServer(t, { q: shardCount, roundTripMs: 10 });
+      const db = createLocalDb(t, withWasm);
+      const notes = makeDocs(1_000);
+      database.bulkDocs(notes);
+      database.feedOrder = [];
+      const lost = notes.findLast(({ _id }) => database.shardOf(_id) === 0);
+      // This is a restore just before the pull's checkpoint. New writes hide it in `update_seq`.
+      const before = () => void database.docs.delete(lost._id);
+      couch.faults.add({ when: CHECKPOINT_WRITE, action: { name: 'restore', before } });
+      await db.replicate.from(url);
+      assert.ok(!database.docs.has(lost._id));
+
+      await db.replicate.to(url);
+
+      assert.ok(database.docs.has(lost._id));
+    });
+  }
+
   test('by the next push, if one is cancelled while it writes its checkpoint', async (t) => {
     const { couch, url, db, restore, assertRepairedByPush } = await setup(t, withWasm);
     await db.replicate.from(url);
@@ -243,6 +264,17 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
     await db.replicate.to(url, { checkpoint: 'target' });
     assert.equal(new Set(listDiffedIds()).size, NOTE_COUNT);
   });
+
+  for (const info of [{ props: { partitioned: true } }, { cluster: { q: 6, n: 1 } }]) {
+    test(`compares everything in a database with ${JSON.stringify(info)}`, async (t) => {
+      const { couch, url, db, listDiffedIds } = await setup(t, withWasm);
+      const action = faults.mapJson((actual) => ({ ...actual, ...info }));
+      couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action });
+      await db.replicate.from(url);
+      await db.replicate.to(url);
+      assert.equal(new Set(listDiffedIds()).size, NOTE_COUNT);
+    });
+  }
 
   test("shows every note to the app's own revsDiff", async (t) => {
     const { url, db, listDiffedIds } = await setup(t, withWasm);

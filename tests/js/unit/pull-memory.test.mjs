@@ -9,7 +9,7 @@ import { PullRecorder, takeMemory } from '../../../js/replication/pull-memory.js
 function pull(pairKey, pageCount, rowCount = 10_000) {
   const recorder = new PullRecorder(/** @type {any} */ ({ failureCount: 0 }), pairKey);
   /** @type {any} */
-  const log = { id: '_local/pull', recentRevisions: [], isBehind: () => false };
+  const log = { id: '_local/pull', isBehind: () => false };
   const revisions = Array.from({ length: rowCount }, (_, index) => ({
     id: `note:${String(index).padStart(36, '0')}`,
     rev: `1-${'0'.repeat(32)}`,
