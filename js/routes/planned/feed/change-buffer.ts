@@ -79,6 +79,11 @@ export class ChangeBuffer {
     this.#pendingOnServer = count;
   }
 
+  /** Derives the pending changes from the length of the whole feed, unless a response has told. */
+  estimatePending(rowCount: number): void {
+    if (!this.#hasReachedEnd) this.#pendingOnServer ??= Math.max(0, rowCount - this.distinctCount);
+  }
+
   /** Records that the server has no more changes at the moment. */
   markEnd(lastSeq = this.#lastSeq): void {
     this.#lastSeq = lastSeq;

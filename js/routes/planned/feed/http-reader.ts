@@ -177,6 +177,7 @@ export class HttpChangesReader implements ChangesReader {
   readonly #updated = new Notifier();
   readonly #pollRequested = new Notifier();
   #isReading = false;
+  #isEstimatingPending = false;
   #failure: { error: unknown } | undefined;
   /** Set while a long poll is in flight. */
   #longPoll: { controller: AbortController; isReplaced: boolean } | undefined;
@@ -217,7 +218,7 @@ export class HttpChangesReader implements ChangesReader {
   async next(): Promise<ChangesPage> {
     while (true) {
       throwIfAborted(this.#options.signal);
-      const page = this.#buffer.takePage(this.#fittingRows);
+      const page = this.#awaitsPending ? undefined : this.#buffer.takePage(this.#fittingRows);
       if (page) return page;
       if (this.#failure) throw this.#failure.error;
       // The read continues in the background, so that its first rows can be returned early.
@@ -247,16 +248,22 @@ export class HttpChangesReader implements ChangesReader {
     return this.#buffer.totalCount === 0 && Boolean(this.#buffer.pendingOnServer);
   }
 
+  /** On a slow link, the first rows arrive before either the estimate or the end of their page. */
+  get #awaitsPending(): boolean {
+    return this.#isEstimatingPending && this.#isReading && this.#buffer.pendingOnServer === null;
+  }
+
   /**
    * A response only reports `pending` at its end. But from sequence 0, CouchDB's feed has one row
    * for each document. Never rejects.
    */
   async #estimatePending(): Promise<void> {
-    if (!(await this.#hasCheapRows)) return;
-    const info = await this.#options.source.cachedInfo();
-    const hasStarted = this.#buffer.totalCount > 0 || this.#buffer.hasReachedEnd;
-    if (info?.doc_count === undefined || hasStarted) return;
-    this.#buffer.setPendingOnServer(info.doc_count + (info.doc_del_count ?? 0));
+    this.#isEstimatingPending = true;
+    const info = (await this.#hasCheapRows) ? await this.#options.source.cachedInfo() : undefined;
+    if (info?.doc_count !== undefined)
+      this.#buffer.estimatePending(info.doc_count + (info.doc_del_count ?? 0));
+    this.#isEstimatingPending = false;
+    this.#updated.notifyAll();
   }
 
   async #detectCheapRows(): Promise<boolean> {
