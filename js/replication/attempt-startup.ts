@@ -13,6 +13,7 @@ import { loadCachedServer, type CachedServer } from '../routes/plain/server-cach
 import { hasStatus, isLockout, RestartRequiredError } from '../errors.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
+import { startTimeout } from '../platform/timers.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
@@ -302,12 +303,16 @@ export class AttemptStartup {
       : resolveWithin(guessing, MAX_GUESS_WAIT_MS, this.#options.signal);
   }
 
-  /** Starts the speculative pipeline. If its first request fails or is slow, PouchDB's login follows. */
+  /** Starts the speculative pipeline. If its first request fails, PouchDB's login follows. */
   async #logInWithFeed(source: HttpDatabase, start: Guess): Promise<void> {
     const { signal } = this.#options;
     const login = new FeedLogin(signal);
     const running = this.#startPipeline(start, login);
+    // If the feed is stuck, the push should get the next turn in the lockout guard, after the timeout.
+    const letPushStart = () => this.#direction.hooks.letOtherDirectionStart();
+    const timer = startTimeout(letPushStart, source.stallTimeoutMs / 2);
     const failure = await login.outcome;
+    clearTimeout(timer);
     throwIfAborted(signal);
     if (!failure) {
       this.#speculative = running;

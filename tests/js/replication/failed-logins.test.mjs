@@ -15,6 +15,7 @@ import '../../support/virtual-time.mjs';
 const { withWasm: PouchDB, withoutWasm: PlainPouchDB } = getPouchVariants(9);
 
 const LIVE = { live: true, retry: true };
+const STALL_TIMEOUT_MS = 20_000;
 const BASIC = `Basic ${btoa('anna:secret')}`;
 const WRONG_PASSWORD = { error: 'unauthorized', reason: 'Name or password is incorrect.' };
 
@@ -221,10 +222,27 @@ describe('if the feed is the login', () => {
     couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: faults.hang() });
 
     const sync = db.sync(REMOTES['the URL'](url), LIVE);
-    await sleep(4_000);
+    await sleep(STALL_TIMEOUT_MS + 1_000);
     sync.cancel();
 
     assert.ok(couch.db('db').docs.has('edit'));
+  });
+
+  test('a host that takes ten seconds to start gets the request once', async (t) => {
+    const { couch, url, db } = await setup(t);
+    couch.faults.add({ when: {}, action: faults.delay(10_000) });
+
+    const { pull } = await db.sync(REMOTES['the URL'](url));
+
+    assert.equal(pull.docs_written, 3);
+    assert.equal(couch.countRequests(/_changes/), 1);
+  });
+
+  test('a wrong password is sent once, even if its rejection is slow', async (t) => {
+    const { url, db, failAll } = await setup(t);
+    const rejections = failAll(faults.delay(10_000));
+
+    await assertOneFailedLogin(db.sync(url.replace('//', '//anna:wrong@')), rejections);
   });
 
   test('a cancelled sync sends nothing else', async (t) => {
