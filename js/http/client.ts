@@ -3,7 +3,7 @@ import { abortedError, type RequestContext } from '../errors.js';
 import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import type { StatsCollector } from '../stats.js';
-import { createAbortController, onAbort } from '../util/async.js';
+import { createAbortController, onAbort, whenSettled } from '../util/async.js';
 import { CutoffError, streamText } from './body.js';
 import { BufferedResponse } from './buffered-response.js';
 import { Deadline } from './deadline.js';
@@ -55,6 +55,8 @@ export class HttpClient {
   #checkpointController = createAbortController();
   /** The network has changed, and no request has been sent since. */
   #needsProbe = false;
+  /** Resolves when the latest upload has ended. */
+  #latestUpload = Promise.resolve();
 
   constructor(options: HttpClientOptions) {
     const { databaseUrl, transport, stallTimeoutMs } = options;
@@ -105,7 +107,15 @@ export class HttpClient {
   async fetch(url: string, init: AdapterInit): Promise<HttpResponse> {
     const { settings = {} } = init;
     if (settings.deadline) return this.#send(url, init, settings.deadline);
-    const parent = isLocalDocUrl(url) ? this.#checkpointController : this.#requestController;
+    const response = this.#sendAndRead(url, init);
+    if (settings.isUpload) this.#latestUpload = whenSettled(response);
+    return response;
+  }
+
+  async #sendAndRead(url: string, init: AdapterInit): Promise<HttpResponse> {
+    const { settings = {} } = init;
+    const isCheckpoint = isLocalDocUrl(url);
+    const parent = isCheckpoint ? this.#checkpointController : this.#requestController;
     const deadline = new Deadline({
       context: contextOf(url, init),
       timeoutMs: settings.timeoutMs ?? this.stallTimeoutMs,
@@ -113,6 +123,8 @@ export class HttpClient {
       // Only transfers of documents, which set their own timeout, are worth waiting for.
       graceMs: settings.timeoutMs ? this.abortGraceMs : 0,
     });
+    // Unlike PouchDB's, a checkpoint may be queued behind an upload, which has a timeout of its own.
+    if (isCheckpoint) void deadline.suspendDuring(this.#latestUpload);
     try {
       return await deadline.run(async () => {
         const response = await this.#send(url, init, deadline);

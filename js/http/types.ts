@@ -24,6 +24,8 @@ export interface RequestSettings {
   isOptional?: boolean;
   /** The request downloads attachments, so later ones may be queued behind it. See deadline.ts. */
   isAttachment?: boolean;
+  /** The request writes documents. */
+  isUpload?: boolean;
   /** Sends the request if the platform's own `fetch` would. The engine calls that itself. */
   callNativeFetch?: EngineFetch;
   /** The caller adds the bytes to the statistics. Otherwise, `content-length` is added. */

@@ -38,12 +38,10 @@ export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promis
 /** A request whose response is JSON. */
 export interface JsonRequest extends Pick<
   RequestSettings,
-  'headers' | 'timeoutMs' | 'isOptional' | 'earlyResults'
+  'headers' | 'timeoutMs' | 'isOptional' | 'isUpload' | 'earlyResults'
 > {
   /** What the request is for, such as `Fetching documents`. Used in error messages. */
   operation: string;
-  /** Whether the request writes documents. */
-  isUpload?: boolean;
   method?: 'GET' | 'POST';
   body?: RequestBody;
 }

@@ -282,7 +282,7 @@ export class HttpDatabase extends BaseDatabase {
    * @throws {FastSyncError} unless the response is successful and holds a JSON object or array.
    */
   async requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>> {
-    const { isUpload, method, body, ...settings } = request;
+    const { method, body, ...settings } = request;
     const earlyResults = request.earlyResults && this.#withByteCount(request.earlyResults);
     try {
       const response = await this.fetch(path, {
@@ -296,7 +296,7 @@ export class HttpDatabase extends BaseDatabase {
       return json;
     } catch (error) {
       // The database may have been deleted, and may be restored before the request is retried.
-      if (isUpload && hasStatus(error, 404)) this.outages.recordInterruption();
+      if (request.isUpload && hasStatus(error, 404)) this.outages.recordInterruption();
       throw error;
     }
   }

@@ -3,14 +3,16 @@
 // if responses are buffered so that heartbeats do not arrive.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../../support/fault-proxy.mjs';
+import { setupLink } from '../../support/link.mjs';
 import { waitFor } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
-import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { makeDocs, makeFileDoc, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
@@ -195,4 +197,21 @@ test('does not treat slow per-document downloads as stalled', TIMEOUT, async (t)
   await db.replicate.from(proxy.url, { fastSync: { stallTimeout: 1_000 } });
 
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+});
+
+test('a checkpoint may wait behind uploads for longer than the timeout', TIMEOUT, async (t) => {
+  const { couch, database } = await setupServer(t);
+  let upload;
+  async function gateway(request, response) {
+    if (request.url.includes('_bulk_docs')) upload = once(response, 'close');
+    else await upload;
+    couch.serve(request, response);
+  }
+  const { origin } = await setupLink(t, gateway, { roundTripMs: 70, upBytesPerSecond: 30_000 });
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs([...makeDocs(100), makeFileDoc('photo-1', 1e6), makeFileDoc('photo-2', 1e6)]);
+
+  await db.replicate.to(`${origin}/db`);
+
+  assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
 });
