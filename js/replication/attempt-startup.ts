@@ -23,7 +23,14 @@ import { isPlainRemote } from '../routes/choose-route.js';
 import { FeedLogin } from '../routes/planned/feed/feed-login.js';
 import { UploadObserver } from '../uploads/observer.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../uploads/scope.js';
-import { awaitLater, createChildController, resolveWithin, throwIfAborted } from '../util/async.js';
+import {
+  awaitLater,
+  createChildController,
+  createDeferred,
+  resolveWithin,
+  throwIfAborted,
+  type Deferred,
+} from '../util/async.js';
 import { Attempt, type AttemptCallbacks } from './attempt.js';
 import type { CatchUpWait } from './catch-up-lock.js';
 import { Checkpointer, waitForFinalCheckpoint, type StartingPoint } from './checkpointer.js';
@@ -79,6 +86,8 @@ export class AttemptStartup {
   readonly #failuresToPass: Map<string, unknown>;
   /** The pipeline that was started from a guess. */
   #speculative: RunningPipeline | undefined;
+  /** Set if that was before the server's first response. Resolves when the diffs may start. */
+  #targetChecked: Deferred<void> | undefined;
   #priorityRevisions: Promise<RevisionSet> | undefined;
   #checkpointer: Checkpointer | undefined;
   /** The pipeline that the attempt uses, once that is decided. */
@@ -102,7 +111,8 @@ export class AttemptStartup {
     await hooks.waitForTurn();
     if (this.#options.isRetry) remoteState?.reset();
     const guessing = this.#prepareLocally();
-    const [guess] = await Promise.all([guessing, this.#logIn(guessing)]);
+    await Promise.all([this.#logIn(guessing), this.#readLocalFeedEarly(guessing)]);
+    const guess = await guessing;
     throwIfAborted(this.#options.signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
@@ -223,6 +233,27 @@ export class AttemptStartup {
     return info && isEmptyDatabase(info) ? { ...start, isTargetEmpty: true } : undefined;
   }
 
+  /** Lets a first push read its feed while it waits to learn whether the server's database is empty. */
+  async #readLocalFeedEarly(guessing: Promise<Guess | undefined>): Promise<void> {
+    const { isPush, remoteState } = this.#direction;
+    const server = remoteState?.remote.server;
+    if (!isPush || !server || (await guessing) || !this.#mayGuess) return;
+    if ((await remoteState.local.isEmpty()) || server.latestInfo) return;
+    this.#targetChecked = createDeferred();
+    this.#startSpeculatively({ since: 0, isTargetEmpty: true, hasRunBefore: false });
+  }
+
+  /** Continues or discards the pipeline of {@link #readLocalFeedEarly}, or starts one. */
+  async #startFirstPush(): Promise<void> {
+    const guess = await this.#guessFirstPush();
+    if (this.#targetChecked && !guess?.isTargetEmpty) {
+      this.#speculative?.controller.abort();
+      this.#speculative = undefined;
+    }
+    this.#targetChecked?.resolve();
+    this.#startSpeculatively(guess);
+  }
+
   #startSpeculatively(guess: Guess | undefined): void {
     if (!guess || this.#speculative) return;
     const { source } = this.#direction.context;
@@ -270,7 +301,7 @@ export class AttemptStartup {
     const actualId = this.#identify();
     this.#onFirstRequestsSent();
     await databasesExist;
-    if (!guess) this.#startSpeculatively(await this.#guessFirstPush());
+    if (!guess) await this.#startFirstPush();
     return { replicationId: await actualId, actualId };
   }
 
@@ -465,6 +496,7 @@ export class AttemptStartup {
       since,
       hints: {
         isTargetEmpty,
+        targetChecked: this.#targetChecked?.promise,
         hasRunBefore,
         isRetry: this.#options.isRetry,
         failuresToPass: this.#failuresToPass,
