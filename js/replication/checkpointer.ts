@@ -35,7 +35,7 @@ import type { RestoreDetector } from './restore-detector.js';
 const WRITE_INTERVAL_MS = 1_000;
 
 /** The minimum delay after the backlog. It lets the changes of one write share a checkpoint. */
-const LIVE_WRITE_DELAY_MS = 200;
+const PROMPT_WRITE_DELAY_MS = 200;
 
 /**
  * How long the plain route waits for a checkpoint after its attempt has ended. PouchDB's requests
@@ -253,7 +253,9 @@ export class Checkpointer {
     if (this.#options.signal.aborted) return;
     if (seq === this.#position.last_seq && this.#isPositionSaved) return;
     this.#position = { last_seq: seq };
-    const delayMs = this.#hasCaughtUp ? LIVE_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
+    // A write that is in doubt restarts the attempt, so all pages until then are read in vain.
+    const isPrompt = this.#hasCaughtUp || this.#options.feedGuard.isInDoubt;
+    const delayMs = isPrompt ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
     const dueAt = Math.max(performance.now() + delayMs, this.#lastWriteAt + WRITE_INTERVAL_MS);
     this.#schedule(isUrgent ? 'now' : dueAt);
   }

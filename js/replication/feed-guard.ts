@@ -41,7 +41,7 @@ export class FeedGuard {
   constructor({ source, previous, signal }: FeedGuardOptions) {
     this.#source = source;
     this.#needsEarlyCheckpoint =
-      previous !== undefined && (previous.#isInDoubt || previous.#needsEarlyCheckpoint);
+      previous !== undefined && (previous.isInDoubt || previous.#needsEarlyCheckpoint);
     onAbort(signal, () => {
       this.#finalFailureCount = this.#failureCount;
     });
@@ -53,6 +53,11 @@ export class FeedGuard {
    */
   get needsEarlyCheckpoint(): boolean {
     return this.#needsEarlyCheckpoint;
+  }
+
+  /** Whether a request has failed since an unconfirmed position was read, so {@link check} throws. */
+  get isInDoubt(): boolean {
+    return this.#failureCount > (this.#earlierFailureCount ?? Infinity);
   }
 
   /** Treats all positions as confirmed until {@link markCaughtUp} is called. */
@@ -86,7 +91,7 @@ export class FeedGuard {
    * @throws {UnconfirmedFeedError} if it must not be written.
    */
   check(): void {
-    if (this.#isInDoubt) throw new UnconfirmedFeedError();
+    if (this.isInDoubt) throw new UnconfirmedFeedError();
   }
 
   /** Returns a function to call if the source stores the checkpoint that is about to be sent. */
@@ -99,9 +104,5 @@ export class FeedGuard {
 
   get #failureCount(): number {
     return this.#finalFailureCount ?? this.#source.failureCount;
-  }
-
-  get #isInDoubt(): boolean {
-    return this.#failureCount > (this.#earlierFailureCount ?? Infinity);
   }
 }
