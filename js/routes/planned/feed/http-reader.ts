@@ -272,6 +272,8 @@ export class HttpChangesReader implements ChangesReader {
     const { source, login } = this.#options;
     const loginFailure = login && (await login.outcome);
     if (loginFailure) return false;
+    // A gateway may hide `GET /`. A first pull sends `GET /db` anyway, which shows CouchDB too.
+    if (login && this.#firstPage) source.prefetchInfo();
     const isCouchDB = await source.isCouchDB();
     if (isCouchDB) this.#sizer.enableSeqInterval();
     return isCouchDB;
