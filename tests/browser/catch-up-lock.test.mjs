@@ -72,6 +72,20 @@ function createPause() {
   return { action: { name: 'paused', before: () => resumed }, resume };
 }
 
+/** Like {@link createPause} for a feed, but its headers are sent at once, which completes a login. */
+function createPauseAfterHeaders() {
+  const { action, resume } = createPause();
+  const after = (response) => ({
+    ...response,
+    async stream(write) {
+      write('\n');
+      await action.before();
+      write(response.body);
+    },
+  });
+  return { action: { name: 'paused after headers', after }, resume };
+}
+
 /** A tab, and the requests that it has sent. */
 class Client {
   #couch;
@@ -290,14 +304,15 @@ inEachBrowser((browser) => {
       const [holder, waiter] = clients;
       // A tab that is frozen during a transaction blocks IndexedDB for all tabs, even without the
       // plugin. A pull that waits for its first changes has no transaction.
-      const feed = createPause();
+      const feed = createPauseAfterHeaders();
       couch.faults.add({ when: { path: /_changes/ }, action: feed.action });
       await holder.tab.page.evaluate(
         pullUntilReading,
         DB_NAME,
         couch.dbUrl('db', { user: 'anna' }),
       );
-      await waitUntil('the feed to be requested', () => holder.findRequests(/_changes/).length > 0);
+      assert.equal(holder.findRequests(/_changes/).length, 1);
+      assert.equal(holder.downloadedCount, 0);
       const devTools = await openDevTools(t, holder.tab.page);
       await devTools.send('Page.setWebLifecycleState', { state: 'frozen' });
       try {
