@@ -106,13 +106,25 @@ export class StatusChecker {
     this.#isCheckingCountdown = true;
     const uploadedAt = Date.now();
     const limit = await this.#countPossiblyPending(uploadedIds);
+    await this.#checkCountdown(uploadedIds, uploadedAt, limit);
+  }
+
+  /**
+   * @param {string[]} uploadedIds
+   * @param {number} uploadedAt
+   * @param {number} limit The count that the status must reach within its delay.
+   */
+  async #checkCountdown(uploadedIds, uploadedAt, limit) {
     await sleep(this.#countDelayMs);
     this.#isCheckingCountdown = false;
     if (this.#app.isKilled || this.#editedAt >= uploadedAt) return;
     const shown = this.#inspector.status.pendingUploads;
     if (shown === null || shown <= limit) return;
-    // A restore, or a pull from another database, may have added documents.
-    if (shown <= (await this.#countPossiblyPending(uploadedIds))) return;
+    // A restore, a repair, or a pull from another database may have added documents.
+    const newLimit = await this.#countPossiblyPending(uploadedIds);
+    if (shown <= newLimit) return;
+    // Some of those may have been confirmed just now.
+    if (newLimit > limit) return this.#checkCountdown(uploadedIds, uploadedAt, newLimit);
     const detail = `${shown} pending instead of at most ${limit}`;
     this.#oracle.report({ kind: 'status-count-stale', detail });
   }
