@@ -110,7 +110,7 @@ export class AttemptStartup {
     const { hooks, remoteState } = this.#direction;
     await hooks.waitForTurn();
     if (this.#options.isRetry) remoteState?.reset();
-    const guessing = this.#prepareLocally();
+    const guessing = awaitLater(this.#prepareLocally());
     await Promise.all([this.#logIn(guessing), this.#readLocalFeedEarly(guessing)]);
     const guess = await guessing;
     throwIfAborted(this.#options.signal);

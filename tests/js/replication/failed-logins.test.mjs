@@ -73,6 +73,15 @@ test('the plain route does not ask a closed root again when it falls back to sma
   assert.equal(root.hits, 1);
 });
 
+test('a login that fails while the local database opens leaves no unhandled rejection', async (t) => {
+  const { url, db, failAll } = await setup(t);
+  const rejections = failAll(faults.status(401, WRONG_PASSWORD));
+  const getId = db.id.bind(db);
+  db.id = () => sleep(1_000).then(() => getId());
+
+  await assertOneFailedLogin(db.replicate.from(REMOTES['the URL'](url), { since: 1 }), rejections);
+});
+
 for (const [place, openRemote] of Object.entries(REMOTES)) {
   describe(`with a password in ${place}`, () => {
     for (const [name, call] of Object.entries(CALLS)) {
