@@ -258,6 +258,21 @@ test('keeps compressing after a 429', async (t) => {
   assert.deepEqual(context.uploads().map(isCompressed), [true, true]);
 });
 
+for (const status of [408, 429, 502]) {
+  test(`does not repeat the tries of a lookup that keeps getting a ${status}`, async (t) => {
+    const { couch, push } = await setup(t);
+    const action = faults.status(status);
+    const isSample = ({ bodyJSON }) => Object.keys(bodyJSON ?? {}).length <= 5;
+    const countLookups = () => couch.findRequests(/_revs_diff/).filter(isSample).length;
+    couch.faults.add({ when: () => countLookups() > 0, times: Infinity, action });
+
+    const { error } = await push().ended;
+
+    assert.equal(error.status, status);
+    assert.equal(countLookups(), 7);
+  });
+}
+
 test('does not repeat a request after cancel()', async (t) => {
   const { couch, push, uploads, warnings } = await setup(t);
   const record = push();

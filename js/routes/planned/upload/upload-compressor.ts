@@ -33,6 +33,8 @@ export interface BulkDocsRequest {
   signal: AbortSignal;
   /** Sends the body or its compressed form, and returns the results of the rejected documents. */
   post: (body: string | Bytes, headers?: Record<string, string>) => Promise<BulkDocsResult[]>;
+  /** Makes the upload fail with an error that is not worth a retry. */
+  endUpload: (error: unknown) => void;
 }
 
 export class UploadCompressor {
@@ -55,14 +57,19 @@ export class UploadCompressor {
 
   /** Sends the request, compressed if possible, and returns the result of its `post`. */
   async send(request: BulkDocsRequest): Promise<BulkDocsResult[]> {
-    const { jsonParts, signal, post } = request;
+    const { jsonParts, signal, post, endUpload } = request;
     const { capabilities } = this.#target;
     const isAvailable = this.#isEnabled && !capabilities.isDisabled('compressedUpload');
     const charCount = jsonParts.reduce((sum, part) => sum + part.length, 0);
     const postUncompressed = () => post(jsonParts.join(''));
     if (!isAvailable || charCount < MIN_BODY_CHARS) return postUncompressed();
+    const sampleState = await this.#lookUpSample(request).catch((error: unknown) => {
+      // The lookup has used up its own tries, which each retry of the upload would repeat.
+      endUpload(error);
+      throw error;
+    });
     // Documents that the server already has cannot show whether compression works.
-    if ((await this.#lookUpSample(request)) !== 'missing') return postUncompressed();
+    if (sampleState !== 'missing') return postUncompressed();
     try {
       return await this.#sendCompressed(request);
     } catch (error) {

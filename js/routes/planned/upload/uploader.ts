@@ -116,10 +116,6 @@ export class Uploader {
 
   async #runJob(docs: Doc[], upload: Upload): Promise<void> {
     const { tally, signal, stubCopies } = upload;
-    const discardCopies = (rejectedDocs: Doc[]) => {
-      for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
-      job.end(new OutdatedJobError());
-    };
     const job: Job<Doc> = new Job({
       server: this.#target,
       settings: { kind: 'write', isLowPriority: upload.isLowPriority },
@@ -127,10 +123,10 @@ export class Uploader {
       send: async (request) => {
         const hasFailedLeaf = request.items.some((doc) => !tally.isUnresolved(doc));
         if (hasFailedLeaf) job.end(new OutdatedJobError());
-        else await this.#send(request, upload, discardCopies);
+        else await this.#send(job, request, upload);
       },
       onItemFailure: (doc, error) => {
-        if (stubCopies.has(doc)) return discardCopies([doc]);
+        if (stubCopies.has(doc)) return discardCopies(job, upload, [doc]);
         tally.recordFailure(doc, error);
       },
       stats: this.#settings.stats,
@@ -139,15 +135,11 @@ export class Uploader {
     await job.run(docs);
   }
 
-  async #send(
-    request: PlannedRequest<Doc>,
-    upload: Upload,
-    discardCopies: (rejectedDocs: Doc[]) => void,
-  ): Promise<void> {
+  async #send(job: Job<Doc>, request: PlannedRequest<Doc>, upload: Upload): Promise<void> {
     const { tally, stubCopies, retriedDocs } = upload;
     const { failureCount } = this.#target.outages;
     const docs = request.items;
-    const rejections = await this.#postBulkDocs(request, upload);
+    const rejections = await this.#postBulkDocs(job, request, upload);
     const rejectedDocs = selectRejected(docs, rejections);
     const hasRejectedCopy = rejectedDocs.some((doc) => stubCopies.has(doc));
     // One error row does not show that a document keeps failing, so later ones wait for a retry.
@@ -159,7 +151,7 @@ export class Uploader {
       const acceptedDocs = docs.filter((doc) => !rejectedDocs.includes(doc));
       tally.recordUpload(acceptedDocs, [], failureCount);
       this.#settings.stats.recordRetry();
-      if (hasRejectedCopy) discardCopies(rejectedDocs);
+      if (hasRejectedCopy) discardCopies(job, upload, rejectedDocs);
       else for (const doc of rejectedDocs) retriedDocs.add(doc);
     } else {
       tally.recordUpload(docs, rejections, failureCount);
@@ -169,6 +161,7 @@ export class Uploader {
 
   /** Returns the results of the rejected documents. */
   async #postBulkDocs(
+    job: Job<Doc>,
     request: PlannedRequest<Doc>,
     { stubCopies, encoder, signal }: Upload,
   ): Promise<BulkDocsResult[]> {
@@ -180,8 +173,15 @@ export class Uploader {
       return findRejections(response, docs, { operation: OPERATION, url: this.#target.baseUrl });
     };
     const jsonParts = await encoder.encode(docs);
-    return this.#compressor.send({ docs, jsonParts, signal, post });
+    const endUpload = (error: unknown) => job.end(error);
+    return this.#compressor.send({ docs, jsonParts, signal, post, endUpload });
   }
+}
+
+/** Ends the job, so that the next one sends these documents with the data of their attachments. */
+function discardCopies(job: Job<Doc>, { stubCopies }: Upload, rejectedDocs: Doc[]): void {
+  for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
+  job.end(new OutdatedJobError());
 }
 
 /** Whether the document is worth a diff if the server may have it. */
