@@ -136,7 +136,7 @@ export class ProgressMeter {
     this.#changesInBatch = rows.length;
     this.#changesAfterBatch = changesAfterBatch;
     this.#unwrittenRevs.clear();
-    for (const { id, changes } of rows) this.#unwrittenRevs.set(id, changes);
+    for (const { id, leaves } of rows) this.#unwrittenRevs.set(id, leaves);
     this.#report();
   }
 

@@ -11,7 +11,7 @@ import { yieldToEventLoop } from '../platform/environment.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { findEarlyLeaves, groupById } from '../protocol/leaves.js';
 import { isDesignDocId } from '../protocol/paths.js';
-import { docsToLeaves, generationOf, leavesOf, revisionOf } from '../protocol/revisions.js';
+import { docsToLeaves, generationOf, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
 import type { TransferContext } from './context.js';
@@ -208,7 +208,7 @@ export class Batch {
         `The target did not accept ${change.id}; it is queued for a retry`,
         failure,
       );
-      for (const leaf of leavesOf(change))
+      for (const leaf of change.leaves)
         this.#params.stages.retryQueue.addFailed(leaf, change.seq, failure);
     }
   }
@@ -230,9 +230,9 @@ export class Batch {
     const retriedIds = new Set<string>();
     for (const [index, change] of changes.entries()) {
       if (!deniedIds.has(change.id)) continue;
-      const isRetry = leavesOf(change).some((leaf) => stages.retryQueue.has(leaf));
+      const isRetry = change.leaves.some((leaf) => stages.retryQueue.has(leaf));
       if (isRetry || !changes.slice(index, index + batchSize).some(mayBeParent)) continue;
-      for (const leaf of leavesOf(change)) stages.retryQueue.addLate(leaf, change.seq);
+      for (const leaf of change.leaves) stages.retryQueue.addLate(leaf, change.seq);
       retriedIds.add(change.id);
     }
     return withoutDocuments(result, retriedIds);

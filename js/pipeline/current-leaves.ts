@@ -12,7 +12,7 @@ import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { matchByDocument } from '../protocol/bulk-get.js';
 import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';
 import { RevisionSet } from '../protocol/revision-set.js';
-import { leavesOfAll, revisionKey, revisionOf } from '../protocol/revisions.js';
+import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
 
@@ -98,7 +98,7 @@ export class CurrentLeaves {
       query: (query) => source.changes(query),
     });
     const { changes } = await pageQuery.read(since, Infinity);
-    const listed = new RevisionSet(leavesOfAll(changes));
+    const listed = new RevisionSet(changes.flatMap(leavesOf));
     return leaves.filter((leaf) => listed.has(leaf));
   }
 }

@@ -51,8 +51,8 @@ export class DeletionOrder {
    * If a deferred file is deleted, or a document after the feed has listed it, any later file may be
    * its copy. Returns the place that those files take over, or `Infinity`.
    */
-  #seqOfCopy(tombstone: Doc, { id, seq, changes }: Change): number {
-    const isListed = changes.some(({ rev }) => rev === tombstone._rev);
+  #seqOfCopy(tombstone: Doc, { id, seq, leaves }: Change): number {
+    const isListed = leaves.some(({ rev }) => rev === tombstone._rev);
     return this.#seqById.get(id) ?? (isListed ? Infinity : seqNumber(seq));
   }
 }

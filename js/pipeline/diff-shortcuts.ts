@@ -6,7 +6,7 @@ import { messageOf } from '../errors.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
-import { leavesOf, revisionKey } from '../protocol/revisions.js';
+import { revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { BulkDocsResult, Change } from '../protocol/types.js';
 import type { TransferContext } from './context.js';
@@ -130,7 +130,7 @@ export class DiffShortcuts {
   }
 
   #earlierFailureOf(change: Change): BulkDocsResult | undefined {
-    const errors = leavesOf(change).map((leaf) => this.#failuresToPass?.get(revisionKey(leaf)));
+    const errors = change.leaves.map((leaf) => this.#failuresToPass?.get(revisionKey(leaf)));
     const error = errors.find(Boolean);
     if (!error) return undefined;
     // The message already names the document.

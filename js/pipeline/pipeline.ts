@@ -16,9 +16,9 @@ import { hasOpenIndex } from '../pouchdb/indexes.js';
 import { isLive } from '../pouchdb/internals.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
 import type { DiffResult } from '../protocol/diff-result.js';
-import { leavesOf } from '../protocol/revisions.js';
+import { leavesOf, toChange } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, RawChange, Seq } from '../protocol/types.js';
+import type { Change, FeedRow, RawFeedRow, Seq } from '../protocol/types.js';
 import type { FeedLogin } from '../routes/planned/feed/feed-login.js';
 import {
   awaitLater,
@@ -103,7 +103,7 @@ export class Pipeline {
   readonly #signal: AbortSignal;
   readonly #isLive: boolean;
   readonly #downloader: Downloader;
-  readonly #filter: (change: Change) => boolean;
+  readonly #filter: (row: FeedRow) => boolean;
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
   readonly #failureRun = new FailureRun();
@@ -116,8 +116,8 @@ export class Pipeline {
 
   /** The batches that are prepared but not yet taken. */
   readonly #queue: Batch[] = [];
-  /** For each document in an unfinished batch, a promise that the latest such batch resolves. */
-  readonly #unfinishedById = new Map<string, Promise<void>>();
+  /** The batches that are prepared but not yet finished, with the IDs of their documents. */
+  readonly #unfinished = new Set<{ ids: Set<string>; finished: Promise<void> }>();
   /** Settles once the latest batch has queued its revisions, so that they are fetched in order. */
   #lastEnqueue: Promise<unknown> = Promise.resolve();
   /** Every change up to here is finished or skipped. */
@@ -291,7 +291,7 @@ export class Pipeline {
         if (isLocal(target)) await target.indexPause.wait();
       }
       // Deletions give an index nothing to show, so the next batch counts as the first.
-      const hasOnlyDeletions = page.changes.every(({ deleted }) => deleted);
+      const hasOnlyDeletions = page.changes.every(({ row }) => row.deleted);
       isFirstBatch &&= hasOnlyDeletions && hasOpenIndex(target.pouch);
 
       if (!page.isEnd) continue;
@@ -330,9 +330,9 @@ export class Pipeline {
     const { source } = this.#context;
     const page = await this.#reader.next();
     throwIfAborted(this.#signal);
-    const current = source.isRemote
-      ? page.changes
-      : this.#shortcuts.withoutPulledEarlier(withoutSuperseded(page.changes));
+    const listed = page.changes.map(toChange);
+    if (source.isRemote) return { ...page, changes: listed };
+    const current = this.#shortcuts.withoutPulledEarlier(withoutSuperseded(listed));
     const echoes = new Set(this.#shortcuts.selectEchoes(current));
     if (echoes.size === 0) return { ...page, changes: current };
     this.#echoes = [...this.#echoes, ...Array.from(echoes)].slice(-MAX_QUEUED_CHANGES);
@@ -379,11 +379,10 @@ export class Pipeline {
     this.#lastEnqueue = whenSettled(fetchJob).then(this.#options.onPrefetch);
 
     const finished = createDeferred();
-    for (const { id } of changes) this.#unfinishedById.set(id, finished.promise);
+    const entry = { ids: new Set(changes.map(({ id }) => id)), finished: finished.promise };
+    this.#unfinished.add(entry);
     const onFinish = () => {
-      for (const { id } of changes) {
-        if (this.#unfinishedById.get(id) === finished.promise) this.#unfinishedById.delete(id);
-      }
+      this.#unfinished.delete(entry);
       finished.resolve();
       // A batch of retries does not list all leaves of its documents.
       if (!context.source.isRemote && origin === 'feed') stages.retryQueue.removeRelisted(changes);
@@ -431,9 +430,10 @@ export class Pipeline {
 
   /** Resolves once all batches so far that have one of these documents are finished. */
   #waitForBatchesWith(changes: Change[]): Promise<unknown> {
-    const batches = new Set(changes.map(({ id }) => this.#unfinishedById.get(id)));
-    // The UMD build of zone.js replaces `Promise.all` with one that only accepts arrays.
-    return Promise.all(Array.from(batches).filter((batch) => batch !== undefined));
+    const batches = Array.from(this.#unfinished).filter(({ ids }) =>
+      changes.some(({ id }) => ids.has(id)),
+    );
+    return Promise.all(batches.map(({ finished }) => finished));
   }
 
   #dequeue(batch: Batch): Batch {
@@ -513,7 +513,7 @@ export class Pipeline {
   // Retries
 
   /** Queues a row that a wrapper of the feed has passed on after its page. */
-  #queueLateRow(row: RawChange): void {
+  #queueLateRow(row: RawFeedRow): void {
     const change = Object.assign(row, { seq: row.seq ?? this.#processedSeq });
     if (this.#signal.aborted || !this.#filter(change)) return;
     const { retryQueue } = this.#options.stages;
@@ -559,7 +559,7 @@ export class Pipeline {
   async #testRecovery(change: Change): Promise<void> {
     this.#hasTestedRecovery = true;
     // Until the current batch is finished, `#processedSeq` is that of an earlier one.
-    await Promise.all(Array.from(this.#unfinishedById.values()));
+    await Promise.all(Array.from(this.#unfinished, ({ finished }) => finished));
     this.#queueRetryBatch([change]);
     this.#produced.notifyAll();
     await this.#waitForBatchesWith([change]);

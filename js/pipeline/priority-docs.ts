@@ -13,12 +13,12 @@ import {
   buildChangesPath,
   buildChangesRequest,
   createChangeFilter,
-  isRawChange,
+  isRawFeedRow,
   toChangesOptions,
   type ChangesOptions,
 } from '../protocol/changes.js';
 import type { DiffResult } from '../protocol/diff-result.js';
-import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
+import { leavesOf, leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
@@ -101,12 +101,14 @@ async function readChanges(
   const matches: DocLeaves[] = [];
   // The filter removes the documents from the rows, so it runs while they arrive.
   const onResults = (rows: unknown) => {
-    if (!isArrayOf(rows, isRawChange))
+    if (!isArrayOf(rows, isRawFeedRow))
       throw badShapeError(
         { operation, url: source.baseUrl },
         'the response has no valid `results`',
       );
-    for (const row of rows) if (matchesFilter(row) && !row.deleted) matches.push(row);
+    for (const row of rows) {
+      if (matchesFilter(row) && !row.deleted) matches.push({ id: row.id, leaves: leavesOf(row) });
+    }
   };
   const earlyResults = { onResults, maxBytes: maxReadTargetOf(pluginOptions) };
   const response = await source.requestJson(path, {

@@ -6,7 +6,7 @@
 // or a deferred file. All queued leaves of a document are retried together.
 import { RestartRequiredError } from '../errors.js';
 import { groupById, toChanges, type WaitingLeaf } from '../protocol/leaves.js';
-import { leavesOf, leavesOfAll, revisionKey, revisionOf } from '../protocol/revisions.js';
+import { leavesOfAll, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import type { LackingFiles } from '../progress.js';
@@ -324,7 +324,7 @@ export class RetryQueue {
   #holdUnfinishedLeaves(): void {
     const queuedIds = idsOf(Array.from(this.#entries.values()));
     for (const change of this.#changesInBatch.filter(({ id }) => queuedIds.has(id))) {
-      const others = leavesOf(change).filter((leaf) => !this.has(leaf));
+      const others = change.leaves.filter((leaf) => !this.has(leaf));
       for (const revision of others) this.#addHeld({ revision }, change.seq);
     }
   }

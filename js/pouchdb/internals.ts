@@ -7,11 +7,11 @@ import type {
   BulkDocsResult,
   BulkGetEntry,
   BulkGetResponse,
-  Change,
+  FeedRow,
   DatabaseInfo,
   Doc,
   NewDoc,
-  RawChange,
+  RawFeedRow,
   RevsDiff,
   RevsDiffRequest,
   Seq,
@@ -94,12 +94,12 @@ export interface ChangesQuery extends ChangesOptions {
 }
 
 export interface ChangesResult {
-  results: Change[];
+  results: FeedRow[];
   last_seq: Seq;
 }
 
 /** Only the HTTP adapter passes `pending` and `lastSeq`. */
-export type ChangeListener = (change: RawChange, pending?: number, lastSeq?: Seq) => void;
+export type ChangeListener = (change: RawFeedRow, pending?: number, lastSeq?: Seq) => void;
 
 /** What `db.changes()` returns. A replacement by the app may be a plain promise. */
 export interface ChangesFeed extends Pick<Promise<ChangesResult>, 'then' | 'catch'> {

@@ -3,7 +3,7 @@
 import { clone } from '../util/clone.js';
 import { getNumber, getProperty, isArray, isArrayOf, isRecord, isString } from '../util/guards.js';
 import { formatSeq, isSeq } from './sequences.js';
-import type { Change, Doc, RawChange, Seq } from './types.js';
+import type { FeedRow, Doc, RawFeedRow, Seq } from './types.js';
 
 type QueryValue = string | number | boolean;
 
@@ -47,7 +47,7 @@ export interface PageParams {
 }
 
 export interface ChangesResponse {
-  results: RawChange[];
+  results: RawFeedRow[];
   lastSeq: Seq | undefined;
   /** The number of changes after this page, or `null` if the server does not report it. */
   pending: number | null;
@@ -89,7 +89,7 @@ export function includesDocs(options: ChangesOptions): boolean {
 export function createChangeFilter(
   options: FeedOptions,
   onError?: (error: unknown) => void,
-): (change: Pick<Change, 'doc'>) => boolean {
+): (change: Pick<FeedRow, 'doc'>) => boolean {
   const { filter, query_params: query } = options;
   return (change) => {
     const { doc } = change;
@@ -165,7 +165,7 @@ export function buildChangesPath(query: string, page: PageParams): string {
   return `_changes?${params.join('&')}`;
 }
 
-export function isRawChange(row: unknown): row is RawChange {
+export function isRawFeedRow(row: unknown): row is RawFeedRow {
   if (!isRecord(row) || row.error || !isString(row.id) || !isArray(row.changes)) return false;
   return row.changes.every((leaf) => isString(getProperty(leaf, 'rev')));
 }
@@ -173,7 +173,7 @@ export function isRawChange(row: unknown): row is RawChange {
 /** Returns `undefined` if the body is not a page of a changes feed. */
 export function parseChangesResponse(body: unknown): ChangesResponse | undefined {
   const results = getProperty(body, 'results');
-  if (!isArrayOf(results, isRawChange) || getProperty(body, 'error')) return undefined;
+  if (!isArrayOf(results, isRawFeedRow) || getProperty(body, 'error')) return undefined;
   const lastSeq = getProperty(body, 'last_seq');
   return {
     results,

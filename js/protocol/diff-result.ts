@@ -1,5 +1,4 @@
-// The result of comparing rows of a feed with a target. It has one object for each missing revision,
-// which the download and the progress refer to.
+// The result of comparing rows of a feed with a target.
 import { RevisionSet } from './revision-set.js';
 import { isReplicable, leavesOfAll, missingRevisionsOf } from './revisions.js';
 import type { BulkDocsResult, DocLeaves, RevisionRef, RevsDiff } from './types.js';
@@ -22,12 +21,19 @@ export function allMissing(rows: readonly DocLeaves[]): RevisionSet {
 }
 
 /**
- * Returns what a server lacks, in the order of the rows, which CouchDB's response does not keep.
+ * Returns the leaves that a diff lists.
  *
+ * @param order - CouchDB's response does not keep the order of the rows, which uploads need.
  * @throws like {@link missingRevisionsOf}.
  */
-export function missingInFeedOrder(diff: RevsDiff, rows: readonly DocLeaves[]): RevisionSet {
-  const positions = new Map(rows.map(({ id }, index) => [id, index]));
-  const positionOf = ({ id }: RevisionRef) => positions.get(id) ?? 0;
-  return new RevisionSet(missingRevisionsOf(diff).sort((a, b) => positionOf(a) - positionOf(b)));
+export function selectMissing(
+  diff: RevsDiff,
+  rows: readonly DocLeaves[],
+  order: 'rows' | 'diff',
+): RevisionSet {
+  const rowsById = new Map(rows.map(({ id, leaves }, index) => [id, { leaves, index }]));
+  const missing = missingRevisionsOf(diff, (id) => rowsById.get(id)?.leaves);
+  const indexOf = ({ id }: RevisionRef) => rowsById.get(id)?.index ?? 0;
+  if (order === 'rows') missing.sort((a, b) => indexOf(a) - indexOf(b));
+  return new RevisionSet(missing);
 }

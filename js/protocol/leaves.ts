@@ -1,7 +1,7 @@
 // The order in which the leaves of a document may reach a database, so that the loser of a conflict
 // never wins there. An edit of the loser would disappear as soon as the winner arrives.
-import { descendsFrom, generationOf, historyOf } from './revisions.js';
-import type { Change, Doc, RevisionRef, Seq } from './types.js';
+import { descendsFrom, generationOf, historyOf, toChange } from './revisions.js';
+import type { Change, Doc, FeedRow, RevisionRef, Seq } from './types.js';
 
 /** A leaf that the target still lacks. */
 export interface WaitingLeaf {
@@ -21,14 +21,14 @@ export function groupById<Item>(items: Item[], idOf: (item: Item) => string): Ma
   return groups;
 }
 
-/** Returns one row in the format of a changes feed for each document, with its last sequence. */
+/** Returns one change for each document, with its last sequence. */
 export function toChanges(leaves: { revision: RevisionRef; seq: Seq }[]): Change[] {
-  const rows = new Map<string, Change>();
+  const rows = new Map<string, FeedRow>();
   for (const { revision, seq } of leaves) {
     const { id, rev } = revision;
     rows.set(id, { id, seq, changes: [...(rows.get(id)?.changes ?? []), { rev }] });
   }
-  return Array.from(rows.values());
+  return Array.from(rows.values(), toChange);
 }
 
 /**

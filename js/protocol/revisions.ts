@@ -2,8 +2,11 @@
 import { flatMap } from '../util/lists.js';
 import type {
   Attachment,
+  Change,
   Doc,
   DocLeaves,
+  FeedRow,
+  RawFeedRow,
   RevisionRef,
   RevsDiff,
   RevsDiffRequest,
@@ -26,20 +29,22 @@ export function revisionOf(doc: Doc): RevisionRef {
   return { id: doc._id, rev: doc._rev };
 }
 
-export function leavesOf({ id, changes }: DocLeaves): RevisionRef[] {
+export function leavesOf({ id, changes }: RawFeedRow): RevisionRef[] {
   return changes.map(({ rev }) => ({ id, rev }));
 }
 
+export function toChange(row: FeedRow): Change {
+  return { id: row.id, leaves: leavesOf(row), seq: row.seq, row };
+}
+
 export function leavesOfAll(rows: readonly DocLeaves[]): RevisionRef[] {
-  return flatMap(rows, leavesOf);
+  return flatMap(rows, ({ leaves }) => leaves);
 }
 
-/** Returns a row in the format of a changes feed that lists only this revision. */
-export function toDocLeaves({ id, rev }: RevisionRef): DocLeaves {
-  return { id, changes: [{ rev }] };
+export function toDocLeaves(revision: RevisionRef): DocLeaves {
+  return { id: revision.id, leaves: [revision] };
 }
 
-/** Returns one row in the format of a changes feed for each document. */
 export function docsToLeaves(docs: readonly Doc[]): DocLeaves[] {
   return docs.map(revisionOf).map(toDocLeaves);
 }
@@ -75,21 +80,28 @@ export function isReplicable({ id }: DocLeaves): boolean {
 
 export function toRevsDiffRequest(rows: readonly DocLeaves[]): RevsDiffRequest {
   const request = createDictionary<string[]>();
-  for (const { id, changes } of rows.filter(isReplicable)) {
+  for (const { id, leaves } of rows.filter(isReplicable)) {
     // A lagging replica can repeat a document with different leaves.
     const revs = request[id] ?? [];
-    for (const { rev } of changes) if (!revs.includes(rev)) revs.push(rev);
+    for (const { rev } of leaves) if (!revs.includes(rev)) revs.push(rev);
     request[id] = revs;
   }
   return request;
 }
 
-/** @throws {TypeError} if an entry has no `missing`, as PouchDB's replicator does. */
-export function missingRevisionsOf(diff: RevsDiff): RevisionRef[] {
+/**
+ * @param leavesById - Returns the leaves that were compared. Those objects are used again.
+ * @throws {TypeError} if an entry has no `missing`, as PouchDB's replicator does.
+ */
+export function missingRevisionsOf(
+  diff: RevsDiff,
+  leavesById?: (id: string) => readonly RevisionRef[] | undefined,
+): RevisionRef[] {
   return flatMap(Object.keys(diff), (id) => {
     const missing = diff[id]?.missing;
     if (!missing) throw new TypeError(`The diff of ${id} has no \`missing\``);
-    return missing.map((rev) => ({ id, rev }));
+    const leaves = leavesById?.(id);
+    return missing.map((rev) => leaves?.find((leaf) => leaf.rev === rev) ?? { id, rev });
   });
 }
 

@@ -18,11 +18,23 @@ export interface RevisionRef {
 /** A document's ID with some or all of its leaf revisions. */
 export interface DocLeaves {
   id: string;
-  changes: { rev: string }[];
+  leaves: readonly RevisionRef[];
+}
+
+/**
+ * A row that a replication works on. Its leaves are created once. The diff, the download, the
+ * retries, the progress and the upload records all refer to these objects.
+ */
+export interface Change extends DocLeaves {
+  seq: Seq;
+  /** What the feed has listed. The app sees it in `checkpoint` events. */
+  row: FeedRow;
 }
 
 /** A row of a changes feed that was read with `style=all_docs`. */
-export interface Change extends DocLeaves {
+export interface FeedRow {
+  id: string;
+  changes: { rev: string }[];
   seq: Seq;
   deleted?: boolean;
   /** The winning revision. Only requested if a filter function needs it. */
@@ -30,7 +42,7 @@ export interface Change extends DocLeaves {
 }
 
 /** A row as a server sends it. With `seq_interval`, most rows have no sequence. */
-export interface RawChange extends Omit<Change, 'seq'> {
+export interface RawFeedRow extends Omit<FeedRow, 'seq'> {
   seq?: Seq | null;
 }
 

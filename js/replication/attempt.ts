@@ -323,7 +323,7 @@ export class Attempt implements PushAttempt {
     if (hasBuiltinLimits || source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
     // If two devices resolve a conflict differently, their merges conflict again. That only ends
     // when a merge is replaced before the other device gets it, which this wait makes likely.
-    const hasConflicts = changes.some((change) => change.changes.length > 1);
+    const hasConflicts = changes.some((change) => change.leaves.length > 1);
     if (this.#hasReachedEnd && hasConflicts) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
     return this.#hasBatchWritten && target.mayHavePurges;

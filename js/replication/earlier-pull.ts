@@ -43,9 +43,9 @@ export class EarlierPull {
   }
 
   /** Whether all leaves of a local change were pulled. If so, the caller is taken to skip it. */
-  skips({ id, changes }: DocLeaves): boolean {
+  skips({ leaves }: DocLeaves): boolean {
     if (this.#keys.size === 0) return false;
-    const wasPulled = changes.every(({ rev }) => this.#keys.has(revisionKey({ id, rev })));
+    const wasPulled = leaves.every((leaf) => this.#keys.has(revisionKey(leaf)));
     this.#hasSkipped ||= wasPulled;
     return wasPulled;
   }

@@ -36,7 +36,7 @@ import type { ChangesPage } from '../routes/feed/types.js';
 import { DatabaseDeletedError, isDenial } from '../errors.js';
 import { isTimeout } from '../http/retry-policy.js';
 import type { WriteResult } from '../pipeline/writer.js';
-import type { BulkDocsResult, Change, Doc, Seq } from '../protocol/types.js';
+import type { BulkDocsResult, Change, Doc, FeedRow, Seq } from '../protocol/types.js';
 
 /** The counters of PouchDB's replication results. They start again after a failure. */
 export interface Counters {
@@ -54,7 +54,7 @@ export interface ReplicationResult extends Counters {
 
 /** The argument of PouchDB's `checkpoint` event. */
 export type CheckpointInfo =
-  { pending_batch: Seq } | { start_next_batch: Seq } | { revs_diff: Change } | { checkpoint: Seq };
+  { pending_batch: Seq } | { start_next_batch: Seq } | { revs_diff: FeedRow } | { checkpoint: Seq };
 
 export interface Failure {
   error: unknown;
@@ -267,7 +267,7 @@ function onPage(state: MachineState, { page, isCheckpointBlocked }: InputOf<'pag
     emitForEachChange(page, ({ seq }) => ({ pending_batch: seq })),
     ...(state.publicState === 'active' ? [] : [emit({ name: 'active' })]),
     emitCheckpoint({ start_next_batch: page.lastSeq }),
-    emitForEachChange(page, (change) => ({ revs_diff: change })),
+    emitForEachChange(page, ({ row }) => ({ revs_diff: row })),
     { type: 'diff' },
   ];
   return [{ ...state, phase: { name: 'diffing', batch }, publicState: 'active' }, effects];

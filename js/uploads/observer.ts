@@ -43,9 +43,9 @@ export class UploadObserver implements PullObserver {
   async afterPullDiff(rows: DocLeaves[], { missing }: DiffResult): Promise<void> {
     const isMissing = ({ id }: DocLeaves) => missing.hasDocument(id);
     const incomplete = rows.filter(isMissing);
-    const writeCount = incomplete.reduce((sum, { changes }) => sum + changes.length, 0);
+    const writeCount = incomplete.reduce((sum, { leaves }) => sum + leaves.length, 0);
     // Writing a conflict gives the document's other leaves a new local sequence too.
-    const conflicts = incomplete.filter(({ changes }) => changes.length > 1);
+    const conflicts = incomplete.filter(({ leaves }) => leaves.length > 1);
     const otherLeaves = leavesOfAll(conflicts).filter((leaf) => !missing.has(leaf));
     await this.#remoteState.recordPulled(otherLeaves, { writeCount });
     await this.#remoteState.recordShared(rows.filter((row) => !isMissing(row)));

@@ -8,7 +8,6 @@ import {
   type ReplicateOptions,
 } from '../pouchdb/internals.js';
 import { normalizeOptions, whyInvalid } from '../pouchdb/replication-options.js';
-import { leavesOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
@@ -112,7 +111,7 @@ export async function scanPending(
     await records.load();
     for (const change of changes) {
       const seq = seqNumber(change.seq);
-      const pendingLeaves = leavesOf(change).filter((leaf) => !records.isOnServer(leaf, seq));
+      const pendingLeaves = change.leaves.filter((leaf) => !records.isOnServer(leaf, seq));
       const isUnprocessed = pendingLeaves.some((leaf) => !records.isRecordedMissing(leaf));
       if (isUnprocessed) {
         const revs = pendingLeaves.map(({ rev }) => rev);

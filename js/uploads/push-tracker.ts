@@ -8,7 +8,7 @@ import type { FeedOptions } from '../protocol/changes.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { isDesignDocId } from '../protocol/paths.js';
 import { RevisionSet } from '../protocol/revision-set.js';
-import { leavesOf, leavesOfAll, revisionOf } from '../protocol/revisions.js';
+import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { BulkDocsResult, Change, DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
 import { flatMap } from '../util/lists.js';
@@ -85,7 +85,7 @@ export class PushTracker implements UploadHints {
   }
 
   async areNewEdits(changes: Change[]): Promise<boolean> {
-    const hasConflicts = changes.some((change) => change.changes.length > 1);
+    const hasConflicts = changes.some((change) => change.leaves.length > 1);
     if (hasConflicts) return false;
     // Another replication or tab may just have transferred these changes.
     const recordStore = await this.#remoteState.recordStore();
@@ -160,7 +160,7 @@ export class PushTracker implements UploadHints {
     // While the watermark cannot advance, every push reads the same rows. Store their hashes once.
     const records = seq === undefined ? this.#earlierRecords : undefined;
     const isRecorded = (change: Change) =>
-      records !== undefined && leavesOnServer(change, records).length === change.changes.length;
+      records !== undefined && leavesOnServer(change, records).length === change.leaves.length;
     const newChanges = changes.filter((change) => !isRecorded(change));
     const position = seq === undefined ? this.#position : seqNumber(seq);
     const missing = unconfirmed.list();
@@ -192,7 +192,7 @@ function isListedIn(results: BulkDocsResult[], revision: RevisionRef): boolean {
 }
 
 function leavesOnServer(change: Change, records: UploadRecordView): RevisionRef[] {
-  return leavesOf(change).filter((leaf) => records.isOnServer(leaf, change.seq));
+  return change.leaves.filter((leaf) => records.isOnServer(leaf, change.seq));
 }
 
 function presentLeaves(changes: Change[], unconfirmed: RevisionSet): RecordUpdate {

@@ -7,7 +7,7 @@ import type { PouchDatabase } from '../routes/plain/pouch-database.js';
 import { builtinReadSize } from '../options.js';
 import type { ReplicateOptions } from '../pouchdb/internals.js';
 import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
-import { toDocLeaves } from '../protocol/revisions.js';
+import { toChange } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef } from '../protocol/types.js';
 import { hashRevision } from './records.js';
@@ -59,7 +59,7 @@ export async function readAllChanges(
   await readPass();
   await readWinners(local, (winners) => {
     const moved = winners.filter((winner) => !hashesBefore.has(hashRevision(winner)));
-    return visit(moved.map((winner) => ({ ...toDocLeaves(winner), seq: Infinity })));
+    return visit(moved.map(({ id, rev }) => toChange({ id, changes: [{ rev }], seq: Infinity })));
   });
   // Deletions and new conflicts do not show in that comparison.
   await readPass();
@@ -81,7 +81,7 @@ async function readRange(
   let since = from;
   do {
     const { changes, rowCount, lastSeq } = await pageQuery.read(since, PAGE_ROWS);
-    await visit(changes);
+    await visit(changes.map(toChange));
     if (rowCount < PAGE_ROWS) return;
     since = seqNumber(lastSeq);
   } while (since < to);

@@ -88,8 +88,8 @@ export class RemoteState {
   }
 
   /** Whether all leaves of a local change have just been pulled. */
-  wasPulled({ id, changes }: DocLeaves): boolean {
-    return changes.every(({ rev }) => this.#recentlyPulled.has({ id, rev }));
+  wasPulled({ leaves }: DocLeaves): boolean {
+    return leaves.every((leaf) => this.#recentlyPulled.has(leaf));
   }
 
   /**

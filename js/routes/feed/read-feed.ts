@@ -3,7 +3,7 @@
 import { WithheldEventsError } from '../../errors.js';
 import { BUILTIN_BATCH_SIZE } from '../../options.js';
 import type { ChangesFeed, ChangesResult } from '../../pouchdb/internals.js';
-import type { RawChange } from '../../protocol/types.js';
+import type { RawFeedRow } from '../../protocol/types.js';
 import { Notifier, throwIfAborted } from '../../util/async.js';
 
 /** How long an asynchronous wrapper may take for the next event, if the result has more rows. */
@@ -32,9 +32,9 @@ export function lateEventWaitMs(earlierRows: number, batchSize = BUILTIN_BATCH_S
  * transforms it again for the result.
  */
 export interface RowListeners {
-  onRow: (row: RawChange, pending?: number) => void;
+  onRow: (row: RawFeedRow, pending?: number) => void;
   /** Receives further events after {@link readFeed} has resolved. The result lacks their rows. */
-  onLateRow: (row: RawChange) => void;
+  onLateRow: (row: RawFeedRow) => void;
 }
 
 /**
@@ -52,7 +52,7 @@ export async function readFeed(
   const received = new Notifier();
   let rowCount = 0;
   let isWaiting = true;
-  const receive = (row: RawChange, pending?: number) => {
+  const receive = (row: RawFeedRow, pending?: number) => {
     rowCount += 1;
     if (isWaiting) onRow(row, pending);
     else onLateRow(row);

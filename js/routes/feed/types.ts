@@ -1,6 +1,6 @@
 // The interface of the readers of a changes feed.
 import type { ChangesOptions } from '../../protocol/changes.js';
-import type { Change, RawChange, Seq } from '../../protocol/types.js';
+import type { Change, FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
 
 export interface ReaderOptions {
   changesOptions: ChangesOptions;
@@ -8,16 +8,16 @@ export interface ReaderOptions {
   /** The app's `batch_size`, if it has set one. */
   batchSize: number | undefined;
   /** From `createChangeFilter`. It runs right after the app's wrappers, and releases the bodies. */
-  filter: (change: Change) => boolean;
+  filter: (change: FeedRow) => boolean;
   /** See `RowListeners`. The row has not been filtered. */
-  onLateRow: (row: RawChange) => void;
+  onLateRow: (row: RawFeedRow) => void;
   /** Is called as soon as the source has named a position, even if its page has to wait. */
   onPosition?: (seq: Seq) => void;
   signal: AbortSignal;
 }
 
-export interface ChangesPage {
-  changes: Change[];
+export interface FeedPage {
+  changes: FeedRow[];
   /** It is safe to checkpoint this once the page and all earlier ones are written. */
   lastSeq: Seq;
   /** The number of changes after this page, or `null` if the source does not report it. */
@@ -28,13 +28,18 @@ export interface ChangesPage {
   isTruncated?: boolean;
 }
 
+/** A page as the pipeline passes it on. */
+export interface ChangesPage extends Omit<FeedPage, 'changes'> {
+  changes: Change[];
+}
+
 export interface ChangesReader {
   /**
    * Returns the next page. After the page with `isEnd`, it waits for further changes.
    *
    * @throws if the feed has failed, or the reader's signal aborts.
    */
-  next(): Promise<ChangesPage>;
+  next(): Promise<FeedPage>;
   /** Checks for changes at once, instead of waiting for a request or a backoff. */
   pollNow(): void;
 }

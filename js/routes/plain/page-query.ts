@@ -4,7 +4,7 @@
 import { ReadSizer } from '../download/read-sizer.js';
 import type { ChangesQuery, ChangesResult } from '../../pouchdb/internals.js';
 import { includesDocs, type ChangesOptions } from '../../protocol/changes.js';
-import type { Change, Seq } from '../../protocol/types.js';
+import type { FeedRow, Seq } from '../../protocol/types.js';
 import { totalJsonLength } from '../../util/json.js';
 
 /** The target size of a query with bodies. It fits a full query of ordinary documents. */
@@ -17,19 +17,19 @@ export interface PageQueryOptions {
   changesOptions: ChangesOptions;
   maxQueryRows: number;
   /** From `createChangeFilter`, which also removes the bodies. */
-  filter: (change: Change) => boolean;
+  filter: (change: FeedRow) => boolean;
   /** Calls `db.changes()`. */
   query: (query: ChangesQuery) => Promise<QueryResult>;
 }
 
 export interface QueryResult extends ChangesResult {
   /** The rows of the `change` events, if they were collected. A wrapper may have left some out. */
-  emitted?: Change[];
+  emitted?: FeedRow[];
 }
 
 export interface QueriedPage {
   /** The rows that have passed the filter. */
-  changes: Change[];
+  changes: FeedRow[];
   /** The number of rows before the filter. */
   rowCount: number;
   /** The sequence after which the next page starts. */

@@ -7,15 +7,15 @@ import { BUILTIN_BATCH_SIZE } from '../../options.js';
 import { startInterval } from '../../platform/timers.js';
 import type { ChangesFeed, ChangesQuery, ChangesResult } from '../../pouchdb/internals.js';
 import { OWN_WRITES_INTERVAL_MS, repairSeqCounter } from '../../pouchdb/multi-tab.js';
-import { includesDocs, isRawChange } from '../../protocol/changes.js';
+import { includesDocs, isRawFeedRow } from '../../protocol/changes.js';
 import { isSeq, seqNumber } from '../../protocol/sequences.js';
-import type { Change, RawChange, Seq } from '../../protocol/types.js';
+import type { FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../../util/async.js';
 import { canonicalUrl } from '../../util/url.js';
 import type { FeedDeferral } from './feed-deferral.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import { lateEventWaitMs, readFeed } from '../feed/read-feed.js';
-import type { ChangesPage, ChangesReader, ReaderOptions } from '../feed/types.js';
+import type { FeedPage, ChangesReader, ReaderOptions } from '../feed/types.js';
 
 /** Rows of a page unless the app sets `batch_size`. Small documents fit into one upload. */
 const DEFAULT_PAGE_ROWS = 1_000;
@@ -34,7 +34,7 @@ export interface PouchReaderOptions extends ReaderOptions {
 
 interface LiveChange {
   /** `undefined` if the filter has excluded it. */
-  change: Change | undefined;
+  change: FeedRow | undefined;
   pending: number | null;
   /** The position of the feed after this change. */
   lastSeq: Seq;
@@ -81,7 +81,7 @@ export class PouchChangesReader implements ChangesReader {
     onAbort(options.signal, () => this.#currentFeed?.cancel?.());
   }
 
-  async next(): Promise<ChangesPage> {
+  async next(): Promise<FeedPage> {
     const page = await (this.#phase === 'catchingUp' ? this.#readPage() : this.#waitForChanges());
     this.#options.onPosition?.(page.lastSeq);
     return page;
@@ -90,7 +90,7 @@ export class PouchChangesReader implements ChangesReader {
   /** Does nothing, because PouchDB's live feed cannot be asked to check. */
   pollNow(): void {}
 
-  async #readPage(): Promise<ChangesPage> {
+  async #readPage(): Promise<FeedPage> {
     if (this.#tailReadsLeft === 0) {
       return { changes: [], lastSeq: this.#since, pending: null, isEnd: true, isTruncated: true };
     }
@@ -129,10 +129,10 @@ export class PouchChangesReader implements ChangesReader {
     throwIfAborted(signal);
     const feed = source.pouch.changes(query);
     this.#currentFeed = feed;
-    const emitted: Change[] = [];
+    const emitted: FeedRow[] = [];
     // A local adapter creates a row for this feed alone. Other code may use its rows again.
     const isOwnRow = !source.isRemote && !source.hasCustomFeed;
-    const onRow = (row: RawChange, pending?: number) => {
+    const onRow = (row: RawFeedRow, pending?: number) => {
       const seq = row.seq ?? this.#since;
       emitted.push(isOwnRow ? Object.assign(row, { seq }) : { ...row, seq });
       if (!isOwnRow) delete row.doc;
@@ -161,7 +161,7 @@ export class PouchChangesReader implements ChangesReader {
     return currentSeq !== this.#since && currentSeq !== previousSeq;
   }
 
-  async #waitForChanges(): Promise<ChangesPage> {
+  async #waitForChanges(): Promise<FeedPage> {
     const { feedDeferral, signal } = this.#options;
     const wasEmpty = this.#phase === 'caughtUp' && this.#since === 0;
     if (wasEmpty) await feedDeferral?.defer(() => this.#readDeferredChanges(), signal);
@@ -256,7 +256,7 @@ export class PouchChangesReader implements ChangesReader {
 /** PouchDB's HTTP adapter takes any JSON without rows for the end of the feed. */
 function assertIsPage(result: ChangesResult, { pouch }: PouchDatabase): void {
   const hasPosition = result.results.length > 0 || isSeq(result.last_seq);
-  if (hasPosition && result.results.every(isRawChange)) return;
+  if (hasPosition && result.results.every(isRawFeedRow)) return;
   const context = { operation: 'Reading the changes', url: canonicalUrl(pouch) };
   throw badShapeError(context, 'the response has no valid `results`');
 }

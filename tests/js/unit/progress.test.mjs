@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { ProgressMeter } from '../../../js/progress.js';
 import { RevisionSet } from '../../../js/protocol/revision-set.js';
 
-const row = (id, ...revs) => ({ id, changes: revs.map((rev) => ({ rev })) });
+const row = (id, ...revs) => ({ id, leaves: revs.map((rev) => ({ id, rev })) });
 
 test('a document that the option `first` writes before its diff counts once', () => {
   const progress = new ProgressMeter();

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { missingInFeedOrder } from '../../../js/protocol/diff-result.js';
+import { selectMissing } from '../../../js/protocol/diff-result.js';
 import { RevisionSet } from '../../../js/protocol/revision-set.js';
 
 const winner = { id: 'note', rev: '2-b' };
@@ -29,10 +29,10 @@ test('a document leaves a set with its last revision', () => {
 
 test("a server's diff gets the order of the feed, even with numbers as IDs", () => {
   const ids = ['b', '2', 'a', '1'];
-  const rows = ids.map((id) => ({ id, changes: [{ rev: '1-a' }] }));
+  const rows = ids.map((id) => ({ id, leaves: [{ id, rev: '1-a' }] }));
   const diff = Object.fromEntries([...ids].sort().map((id) => [id, { missing: ['1-a'] }]));
 
-  const missing = missingInFeedOrder(diff, rows).list();
+  const missing = selectMissing(diff, rows, 'rows').list();
 
   assert.deepEqual(
     missing.map(({ id }) => id),

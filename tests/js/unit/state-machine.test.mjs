@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { toChange } from '../../../js/protocol/revisions.js';
 import { createMachine, step } from '../../../js/replication/state-machine.js';
 import { propertySettings } from '../../support/property-settings.mjs';
 
@@ -222,7 +223,7 @@ class Simulation {
     this.#feedSeqByAttempt.set(attempt, lastSeq);
     const changes = Array.from({ length: lastSeq - since }, (_, index) => {
       const seq = since + index + 1;
-      return { id: String(seq), seq, changes: [{ rev: REV }] };
+      return toChange({ id: String(seq), seq, changes: [{ rev: REV }] });
     });
     const page = { changes, lastSeq, pending: null, isEnd: changes.length === 0 };
     return { type: 'page', page, isCheckpointBlocked };

@@ -1,19 +1,19 @@
 // Holds the rows that were read from a server's changes feed until they are taken as pages.
-import type { Change, RawChange, Seq } from '../../../protocol/types.js';
+import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
 import { FIRST_PAGE_ROWS } from './page-sizer.js';
-import type { ChangesPage } from '../../feed/types.js';
+import type { FeedPage } from '../../feed/types.js';
 
 export class ChangeBuffer {
   /** The app's `batch_size`. If it is set, pages have that size, as PouchDB's batches do. */
   readonly #batchSize: number | undefined;
-  readonly #changes: Change[] = [];
+  readonly #changes: FeedRow[] = [];
   #lastSeq: Seq;
   #totalCount = 0;
   #repeatCount = 0;
   #pendingOnServer: number | null = null;
   #hasReachedEnd = false;
   /** The empty page that reports the end of the feed, until it is taken. */
-  #endPage: ChangesPage | undefined;
+  #endPage: FeedPage | undefined;
 
   constructor(since: Seq, batchSize: number | undefined) {
     this.#lastSeq = since;
@@ -54,7 +54,7 @@ export class ChangeBuffer {
    * @returns False, without adding anything, if the rows do not advance the sequence although the
    *   response has one. The same page would otherwise be read forever.
    */
-  add(rows: RawChange[], seqOfLastRow?: Seq, repeats?: Set<RawChange>): boolean {
+  add(rows: RawFeedRow[], seqOfLastRow?: Seq, repeats?: Set<RawFeedRow>): boolean {
     let seq = this.#lastSeq;
     const changes = rows.map((row, index) => {
       const isLastRow = index === rows.length - 1;
@@ -96,7 +96,7 @@ export class ChangeBuffer {
    *
    * @param fittingRows - How many rows fit into memory. If a batch does not, pages are smaller.
    */
-  takePage(fittingRows = Infinity): ChangesPage | undefined {
+  takePage(fittingRows = Infinity): FeedPage | undefined {
     const minCount = this.#hasReachedEnd ? 1 : Math.min(this.#batchSize ?? 1, fittingRows);
     const isReady = this.#changes.length >= minCount;
     const changes = isReady ? this.#changes.splice(0, this.#batchSize ?? FIRST_PAGE_ROWS) : [];

@@ -33,14 +33,14 @@ import {
   buildChangesPath,
   buildChangesRequest,
   includesDocs,
-  isRawChange,
+  isRawFeedRow,
   parseChangesResponse,
   type ChangesRequest,
   type ChangesResponse,
   type PageParams,
 } from '../../../protocol/changes.js';
 import { formatSeq, isSeq } from '../../../protocol/sequences.js';
-import type { RawChange, Seq } from '../../../protocol/types.js';
+import type { RawFeedRow, Seq } from '../../../protocol/types.js';
 import type { StatsCollector } from '../../../stats.js';
 import { Notifier, onAbort, throwIfAborted } from '../../../util/async.js';
 import { getProperty } from '../../../util/guards.js';
@@ -49,7 +49,7 @@ import { originOf } from '../../../util/url.js';
 import { ChangeBuffer } from './change-buffer.js';
 import { PageSizer } from './page-sizer.js';
 import { RepeatedStart } from './repeated-start.js';
-import type { ChangesPage, ChangesReader, ReaderOptions } from '../../feed/types.js';
+import type { FeedPage, ChangesReader, ReaderOptions } from '../../feed/types.js';
 import type { FeedLogin } from './feed-login.js';
 
 /** Tries of a page before the feed fails. The last ones use PouchDB's request. */
@@ -161,7 +161,7 @@ export class HttpChangesReader implements ChangesReader {
   /** Whether this is a feed of CouchDB without a filter and documents, whose rows are cheap. */
   readonly #hasCheapRows: Promise<boolean>;
   /** The rows of the first page, for as long as the second one could start at sequence 0 too. */
-  #firstPage: RawChange[] | undefined;
+  #firstPage: RawFeedRow[] | undefined;
   /** Set from such a second page until the end of the feed. */
   #repeatedStart: RepeatedStart | undefined;
   readonly #longPollTimeoutMs: number;
@@ -215,7 +215,7 @@ export class HttpChangesReader implements ChangesReader {
     onAbort(signal, () => stopPolling(this));
   }
 
-  async next(): Promise<ChangesPage> {
+  async next(): Promise<FeedPage> {
     while (true) {
       throwIfAborted(this.#options.signal);
       const page = this.#awaitsPending ? undefined : this.#buffer.takePage(this.#fittingRows);
@@ -599,7 +599,7 @@ export class HttpChangesReader implements ChangesReader {
       onResults: (rows, textLength) => {
         // A `fetch` that ignores the signal keeps delivering rows that have been requested again.
         if (signal.aborted) return;
-        if (!rows.every(isRawChange)) throw badShapeError(this.#context, 'a row has no `changes`');
+        if (!rows.every(isRawFeedRow)) throw badShapeError(this.#context, 'a row has no `changes`');
         this.#addRows(rows);
         this.#options.stats.recordBytesReceived(textLength);
       },
@@ -612,7 +612,7 @@ export class HttpChangesReader implements ChangesReader {
     return response;
   }
 
-  #addRows(rows: RawChange[], seqOfLastRow?: Seq): void {
+  #addRows(rows: RawFeedRow[], seqOfLastRow?: Seq): void {
     const repeats = this.#repeatedStart?.findRepeats(rows);
     const lastSeq = this.#repeatedStart?.isBehind ? undefined : seqOfLastRow;
     const hasAdvanced = this.#buffer.add(rows, lastSeq, repeats);
@@ -625,7 +625,7 @@ export class HttpChangesReader implements ChangesReader {
     this.#updated.notifyAll();
   }
 
-  #adaptToBodies(rows: RawChange[]): void {
+  #adaptToBodies(rows: RawFeedRow[]): void {
     if (!this.#bodySizer || rows.length === 0) return;
     const { source, batchSize } = this.#options;
     this.#bodySizer.record(rows.length, totalJsonLength(rows));

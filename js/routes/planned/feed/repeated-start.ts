@@ -4,7 +4,7 @@
 // a load balancer sends the request to another node, the rows are streamed between the nodes, with
 // a round trip for every few of them (`[rexi] stream_limit`). Only a feed from sequence 0 is read
 // from the nearest replicas. So after the first page, it is faster to start again than to continue.
-import type { RawChange } from '../../../protocol/types.js';
+import type { RawFeedRow } from '../../../protocol/types.js';
 
 export class RepeatedStart {
   /** The delivered rows that a later response may list again. */
@@ -12,7 +12,7 @@ export class RepeatedStart {
   /** The number of rows that the second response needs to get as far as the first page. */
   #rowsBehind: number;
 
-  constructor(firstPage: RawChange[]) {
+  constructor(firstPage: RawFeedRow[]) {
     this.#deliveredKeys = new Set(firstPage.map(keyOf));
     this.#rowsBehind = firstPage.length;
   }
@@ -28,7 +28,7 @@ export class RepeatedStart {
    *
    * @param rows - The next rows of any response. Those that are behind lose their sequence.
    */
-  findRepeats(rows: RawChange[]): Set<RawChange> {
+  findRepeats(rows: RawFeedRow[]): Set<RawFeedRow> {
     const repeats = new Set(rows.filter((row) => this.#deliveredKeys.has(keyOf(row))));
     const earlyRows = rows.slice(0, this.#rowsBehind);
     for (const row of earlyRows) {
@@ -45,6 +45,6 @@ export class RepeatedStart {
   }
 }
 
-function keyOf({ id, changes }: RawChange): string {
+function keyOf({ id, changes }: RawFeedRow): string {
   return JSON.stringify([id, changes]);
 }

@@ -9,11 +9,11 @@ import {
   type ChangesQuery,
 } from '../../../pouchdb/internals.js';
 import { withWrappers } from '../../../pouchdb/wrappers.js';
-import type { Change, RawChange, Seq } from '../../../protocol/types.js';
+import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
 import { awaitLater } from '../../../util/async.js';
 import { clone } from '../../../util/clone.js';
 import { lateEventWaitMs, readFeed } from '../../feed/read-feed.js';
-import type { ChangesPage, ChangesReader, ReaderOptions } from '../../feed/types.js';
+import type { FeedPage, ChangesReader, ReaderOptions } from '../../feed/types.js';
 
 export interface WrappedReaderOptions extends ReaderOptions {
   source: HttpDatabase;
@@ -32,10 +32,10 @@ export class WrappedChangesReader implements ChangesReader {
   }
 
   /** @throws {RestartRequiredError} if the wrappers have changed the call. */
-  async next(): Promise<ChangesPage> {
+  async next(): Promise<FeedPage> {
     const { source, reader, changesOptions, batchSize, filter, onLateRow, signal } = this.#options;
     const query = { ...changesOptions, since: this.#since, return_docs: true };
-    let reading: Promise<ChangesPage> | undefined;
+    let reading: Promise<FeedPage> | undefined;
     const readPage = () => {
       reading = reader.next();
       return this.#createFeed(reading);
@@ -48,8 +48,8 @@ export class WrappedChangesReader implements ChangesReader {
       throw new RestartRequiredError('a wrapper changes the options of the feed');
     }
 
-    const changes: Change[] = [];
-    const onRow = (row: RawChange) => {
+    const changes: FeedRow[] = [];
+    const onRow = (row: RawFeedRow) => {
       const change = Object.assign(row, { seq: row.seq ?? this.#since });
       if (filter(change)) changes.push(change);
     };
@@ -67,7 +67,7 @@ export class WrappedChangesReader implements ChangesReader {
   }
 
   /** Presents a page as `Changes` of pouchdb-core does. The reader's signal cancels it. */
-  #createFeed(reading: Promise<ChangesPage>): ChangesFeed {
+  #createFeed(reading: Promise<FeedPage>): ChangesFeed {
     const Emitter = getEventEmitterClass(this.#options.source.pouch.constructor);
     const emitter = new Emitter();
     const emitEvents = async () => {
