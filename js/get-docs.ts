@@ -10,7 +10,7 @@ import { RemotePouchDatabase } from './routes/plain/remote-pouch-database.js';
 import { PlannedDownloader } from './routes/planned/download/planned-downloader.js';
 import { HttpDatabase } from './routes/planned/http-database.js';
 import type { FetcherContext } from './routes/download/types.js';
-import { inspectError, revisionError, throwIfSet } from './errors.js';
+import { inspectError, revisionError } from './errors.js';
 import { Log } from './log.js';
 import { detectBuild } from './pouchdb/detect-build.js';
 import { isPouchInstance } from './pouchdb/internals.js';
@@ -79,10 +79,9 @@ async function fetchPlanned(
     const result = await job.next(true);
     if (state.cancelled) throw cancelledError();
     for (const doc of result.docs) docs.push(doc);
-    for (const revision of result.missing) undelivered.push(revision);
-    for (const { revision, error } of result.failed) {
-      if (!mayBeErrorRow(source, error)) throw error;
-      undelivered.push(revision);
+    for (const entry of result.undelivered) {
+      if (entry.reason === 'failed' && !mayBeErrorRow(source, entry.error)) throw entry.error;
+      if (entry.reason !== 'omitted') undelivered.push(entry.revision);
     }
   }
   if (undelivered.length === 0) return { ok: true, docs };
@@ -108,10 +107,10 @@ async function fetchPlain(
   if (state.cancelled) throw cancelledError();
   const rows = results.flatMap((result) => result.docs);
   const downloader = new PlainDownloader({ ...context, source }, { signal });
-  const { docs, missing, failed } = await downloader.addAttachments(docsOf(rows));
-  throwIfSet(failed[0]?.error);
-  const [compacted] = missing;
-  if (compacted) throw revisionError(compacted, { status: 404 }, 'fast_sync_attachment');
+  const { docs, undelivered } = await downloader.addAttachments(docsOf(rows));
+  const [first] = undelivered;
+  if (first?.reason === 'failed') throw first.error;
+  if (first) throw revisionError(first.revision, { status: 404 }, 'fast_sync_attachment');
   return { ok: rows.every(({ error }) => !error), docs };
 }
 

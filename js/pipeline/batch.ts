@@ -3,7 +3,7 @@
 import type { ChangesPage } from '../routes/feed/types.js';
 import type { Database } from '../routes/choose-route.js';
 import { toLackingFiles } from '../routes/download/lacking-files.js';
-import type { Downloader, FetchJob } from '../routes/download/types.js';
+import type { Downloader, FetchJob, Undelivered } from '../routes/download/types.js';
 import { FastSyncError, isDenial } from '../errors.js';
 import { isPermanent } from '../http/retry-policy.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';
@@ -80,34 +80,12 @@ export class Batch {
     await yieldToEventLoop();
     const job = await this.#params.fetchJob;
     if (!job) return { docs: [], hasMore: false };
-    const { source, stats, log } = this.#params.context;
-    const { retryQueue } = this.#params.stages;
     const diff = await this.#params.diff;
     const waitForAll = writesWholeBatches(this.#params.context);
-    const { docs, missing, omitted, failed, deferred } = await job.next(waitForAll);
+    const { docs, undelivered } = await job.next(waitForAll);
     // The documents may have been prefetched before the app has replaced a method.
-    source.assertUsable();
-    for (const lacking of deferred) {
-      const { revision } = lacking;
-      retryQueue.defer(lacking, this.#seqOf(revision));
-      if (!source.isRemote)
-        retryQueue.deletionOrder.addFile(revision.id, this.#earliestSeqOf(revision));
-    }
-    for (const { revision, error } of failed) {
-      log.warn('A revision could not be fetched, and is queued for a retry', error);
-      retryQueue.addFailed(revision, this.#seqOf(revision), error);
-    }
-    for (const revision of missing) {
-      log.debug(`The source reports ${revision.id} as missing; it is queued for a retry`);
-      retryQueue.addMissing(revision, this.#seqOf(revision), missingError(revision, source));
-    }
-    // PouchDB skips these too. A gateway may hide documents that the user must not read.
-    for (const revision of omitted) {
-      log.warn(
-        `Skipping ${revision.id} at ${revision.rev}, which the source or the filter has omitted`,
-      );
-      stats.recordSkippedRevision(revision.id, revision.rev);
-    }
+    this.#params.context.source.assertUsable();
+    for (const entry of undelivered) this.#handleUndelivered(entry);
     const { hasMore } = job;
     const complete = this.#collector.add(docs, diff.missing, { hasMore });
     return { docs: this.#withoutWaiting(complete), hasMore };
@@ -152,6 +130,31 @@ export class Batch {
     const isPresent = ({ id }: Change) =>
       !missing.hasDocument(id) && !failed.some((row) => row.id === id);
     return [...page.changes.filter(isPresent), ...echoes];
+  }
+
+  #handleUndelivered(entry: Undelivered): void {
+    const { source, stats, log } = this.#params.context;
+    const { retryQueue } = this.#params.stages;
+    const { revision } = entry;
+    const { id, rev } = revision;
+    switch (entry.reason) {
+      case 'deferred':
+        retryQueue.defer(entry, this.#seqOf(revision));
+        if (!source.isRemote) retryQueue.deletionOrder.addFile(id, this.#earliestSeqOf(revision));
+        break;
+      case 'failed':
+        log.warn('A revision could not be fetched, and is queued for a retry', entry.error);
+        retryQueue.addFailed(revision, this.#seqOf(revision), entry.error);
+        break;
+      case 'missing':
+        log.debug(`The source reports ${id} as missing; it is queued for a retry`);
+        retryQueue.addMissing(revision, this.#seqOf(revision), missingError(revision, source));
+        break;
+      case 'omitted':
+        // PouchDB skips these too. A gateway may hide documents that the user must not read.
+        log.warn(`Skipping ${id} at ${rev}, which the source or the filter has omitted`);
+        stats.recordSkippedRevision(id, rev);
+    }
   }
 
   #seqOf({ id }: { id: string }): Seq {
@@ -224,6 +227,7 @@ export class Batch {
     const { changes } = this.page;
     const batchSize = context.options.batch_size ?? BUILTIN_BATCH_SIZE;
     const deniedIds = new Set(result.results.filter(mayDependOnOrder).map(({ id }) => id));
+    if (deniedIds.size === 0) return result;
     const mayBeParent = ({ id }: Change) =>
       !deniedIds.has(id) && missing.revisionsOf(id).some(({ rev }) => generationOf(rev) > 1);
 

@@ -6,8 +6,8 @@
 import pMap from 'p-map';
 import { PageQuery } from '../routes/plain/page-query.js';
 import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from '../routes/plain/pouch-database.js';
-import { createResult, mergeResults, toResult } from '../routes/download/results.js';
-import type { FetchResult } from '../routes/download/types.js';
+import { missingOf, toResult } from '../routes/download/results.js';
+import type { FetchResult, Undelivered } from '../routes/download/types.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';
 import { matchByDocument } from '../protocol/bulk-get.js';
 import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';
@@ -44,22 +44,29 @@ export class CurrentLeaves {
   async refresh(read: FetchResult, processedSeq: Seq): Promise<FetchResult> {
     const { source, startSeq, onReplaced } = this.#options;
     const hasChanged = (await source.updateSeq()) !== startSeq;
+    if (!hasChanged && read.undelivered.length === 0) return read;
     const revisions = hasChanged ? read.docs.map(revisionOf) : [];
-    if (!hasChanged && read.missing.length === 0) return { ...read, omitted: [] };
-    let replacements = await this.#findReplacements([...revisions, ...read.missing]);
+    const missing = missingOf(read).map(({ revision }) => revision);
+    let replacements = await this.#findReplacements([...revisions, ...missing]);
     const docs = read.docs.filter((doc) => !replacements.has(revisionKey(revisionOf(doc))));
-    let result = createResult({ docs, failed: read.failed });
+    const undelivered: Undelivered[] = read.undelivered.filter(({ reason }) => reason === 'failed');
 
     for (let tries = 0; replacements.size > 0 && tries < MAX_READ_TRIES; tries++) {
       const since = Math.max(startSeq, seqNumber(processedSeq));
       const current = await this.#read(distinctLeaves(replacements), since);
       onReplaced?.(await source.updateSeq());
       // Another edit may have hidden a leaf from the feed, or removed its body.
-      replacements = await this.#findReplacements([...current.omitted, ...current.missing]);
-      const omitted = current.omitted.filter((leaf) => !replacements.has(revisionKey(leaf)));
-      result = mergeResults([result, { ...current, omitted }]);
+      const absent = current.undelivered.filter(({ reason }) => reason !== 'failed');
+      replacements = await this.#findReplacements(absent.map(({ revision }) => revision));
+      docs.push(...current.docs);
+      for (const entry of current.undelivered) {
+        const isReplaced = replacements.has(revisionKey(entry.revision));
+        if (entry.reason !== 'missing' && !isReplaced) undelivered.push(entry);
+      }
     }
-    return { ...result, missing: distinctLeaves(replacements) };
+    for (const revision of distinctLeaves(replacements))
+      undelivered.push({ reason: 'missing', revision });
+    return { docs, undelivered };
   }
 
   /** Returns the leaves that have replaced revisions, by the keys of those revisions. */

@@ -183,7 +183,7 @@ export class DeferredTransfer {
   #findEarly(fetched: FetchResult, changes: Change[], diff: DiffResult): Set<Doc> {
     const { retryQueue } = this.#options.stages;
     const retried = retryQueue.waitingLeaves({ includesBatch: true });
-    const unread = [...fetched.failed, ...fetched.missing.map((revision) => ({ revision }))];
+    const unread = fetched.undelivered.filter(({ reason }) => reason !== 'omitted');
     const early = retryQueue.deletionOrder.addDeletions(fetched.docs, changes);
     for (const [id, leaves] of groupById(fetched.docs, ({ _id }) => _id)) {
       const waiting = [
@@ -289,8 +289,8 @@ function hasConflict(group: DeferredRevision[]): boolean {
   return new Set(group.map(({ revision }) => revision.id)).size < group.length;
 }
 
-function documentIdsOf({ docs, missing, omitted, failed }: FetchResult): Set<string> {
-  const unread = [...missing, ...omitted, ...failed.map(({ revision }) => revision)];
+function documentIdsOf({ docs, undelivered }: FetchResult): Set<string> {
+  const unread = undelivered.map(({ revision }) => revision);
   return new Set([...docs.map(revisionOf), ...unread].map(({ id }) => id));
 }
 

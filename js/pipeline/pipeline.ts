@@ -463,9 +463,12 @@ export class Pipeline {
     // A wrapper may have renamed documents, which then cannot be read again.
     const listed = read.docs.filter(({ _id }) => missing.hasDocument(_id));
     const large = await stages.writer.findLargeUploads(listed, signal);
-    const deferred = Array.from(large.values());
-    for (const lacking of deferred) context.stats.progress.expectFiles(lacking);
-    return { ...read, docs: read.docs.filter((doc) => !large.has(doc)), deferred };
+    const undelivered = [...read.undelivered];
+    for (const lacking of large.values()) {
+      context.stats.progress.expectFiles(lacking);
+      undelivered.push({ reason: 'deferred', ...lacking });
+    }
+    return { docs: read.docs.filter((doc) => !large.has(doc)), undelivered };
   }
 
   /** Keeps the transfer of deferred revisions going, and returns a batch if some have arrived. */

@@ -146,9 +146,7 @@ async function transfer(
   const incompleteIds = new Set<string>();
   while (job.hasMore && !signal.aborted) {
     const result = await job.next(false);
-    for (const { id } of [...result.missing, ...result.omitted]) incompleteIds.add(id);
-    for (const { revision } of [...result.failed, ...result.deferred])
-      incompleteIds.add(revision.id);
+    for (const { revision } of result.undelivered) incompleteIds.add(revision.id);
     const docs = collector.add(result.docs, missing, job);
     await write(docs.filter(({ _id }) => !incompleteIds.has(_id)));
   }

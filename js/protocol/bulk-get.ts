@@ -80,12 +80,14 @@ export function matchByDocument(
 
   return ({ id, rev }) => {
     const rows = rowsById.get(id) ?? [];
-    const descendants = docsOf(rows).filter((doc) => descendsFrom(doc, rev));
-    if (descendants.length > 0) {
-      const docs = descendants.filter((doc) => !returnedDocs.has(doc));
-      for (const doc of docs) returnedDocs.add(doc);
-      return { type: 'found', docs };
+    let docs: Doc[] | undefined;
+    for (const { ok: doc } of rows) {
+      if (!doc || !descendsFrom(doc, rev)) continue;
+      docs ??= [];
+      if (!returnedDocs.has(doc)) docs.push(doc);
+      returnedDocs.add(doc);
     }
+    if (docs) return { type: 'found', docs };
     const failedRow = rows.find((row) => isFailedRow(row) && isRowFor(row, rev));
     if (failedRow)
       return isErrorRow(failedRow)

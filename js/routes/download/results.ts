@@ -3,23 +3,23 @@ import { revisionError } from '../../errors.js';
 import type { RevisionOutcome } from '../../protocol/bulk-get.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { flatMap } from '../../util/lists.js';
-import type { FetchResult } from './types.js';
+import type { FetchResult, Undelivered } from './types.js';
 
 export function createResult(lists: Partial<FetchResult>): FetchResult {
-  return { docs: [], missing: [], omitted: [], failed: [], deferred: [], ...lists };
+  return { docs: [], undelivered: [], ...lists };
 }
 
 export function mergeResults(results: FetchResult[]): FetchResult {
   return {
     docs: flatMap(results, ({ docs }) => docs),
-    missing: results.flatMap(({ missing }) => missing),
-    omitted: results.flatMap(({ omitted }) => omitted),
-    failed: results.flatMap(({ failed }) => failed),
-    deferred: results.flatMap(({ deferred }) => deferred),
+    undelivered: results.flatMap(({ undelivered }) => undelivered),
   };
 }
 
-/** Sorts the outcomes of reads by their type. */
+export function missingOf({ undelivered }: FetchResult): Undelivered[] {
+  return undelivered.filter(({ reason }) => reason === 'missing');
+}
+
 export function toResult(
   reads: { revision: RevisionRef; outcome: RevisionOutcome }[],
 ): FetchResult {
@@ -35,6 +35,10 @@ export function addOutcome(
 ): void {
   if (outcome.type === 'found') result.docs.push(...outcome.docs);
   else if (outcome.type === 'error')
-    result.failed.push({ revision, error: revisionError(revision, outcome.error) });
-  else result[outcome.type].push(revision);
+    result.undelivered.push({
+      reason: 'failed',
+      revision,
+      error: revisionError(revision, outcome.error),
+    });
+  else result.undelivered.push({ reason: outcome.type, revision });
 }

@@ -75,12 +75,17 @@ export interface FetchResult {
    * A revision that was edited in the meantime may be replaced by the leaves that descend from it.
    */
   docs: Doc[];
-  /** Revisions that the source reports as missing, and for which it has sent no descendant. */
-  missing: RevisionRef[];
-  /** Revisions that the source has left out of its response without an error. */
-  omitted: RevisionRef[];
-  /** Revisions that could not be fetched although the source responds. */
-  failed: { revision: RevisionRef; error: Error }[];
-  /** Revisions that were left for later, because they have large files. */
-  deferred: LackingFiles[];
+  /** Usually empty. */
+  undelivered: Undelivered[];
 }
+
+/** A revision for which a result has no document. */
+export type Undelivered =
+  /** The source reports it as missing, and has sent no descendant. */
+  | { reason: 'missing'; revision: RevisionRef }
+  /** The source has left it out of its response without an error. */
+  | { reason: 'omitted'; revision: RevisionRef }
+  /** It could not be fetched although the source responds. */
+  | { reason: 'failed'; revision: RevisionRef; error: Error }
+  /** It was left for later, because it has large files. */
+  | ({ reason: 'deferred' } & LackingFiles);

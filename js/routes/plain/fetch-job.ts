@@ -10,7 +10,7 @@ import { awaitLater } from '../../util/async.js';
 import { MIN_LARGE_BYTES, toLackingFiles } from '../download/lacking-files.js';
 import { totalStubBytes } from '../download/stubs.js';
 import { maxBufferBytesOf } from '../download/read-sizer.js';
-import { createResult, mergeResults } from '../download/results.js';
+import { createResult, mergeResults, missingOf } from '../download/results.js';
 import type { FetcherContext, FetchJob, FetchResult, Refresh } from '../download/types.js';
 
 /** The share of the `maxBufferBytes` option for the attachments of a group of several documents. */
@@ -44,8 +44,7 @@ interface Group {
 export class PlainFetchJob implements FetchJob {
   readonly #options: FetchJobOptions;
   readonly #maxBufferBytes: number;
-  /** The position of each document in the feed, by ID. */
-  readonly #positions: Map<string, number>;
+  readonly #revisions: readonly RevisionRef[];
   #unfetchedCount: number;
   /** The documents of the latest read that are not delivered yet. */
   #groups: Group[] = [];
@@ -53,7 +52,7 @@ export class PlainFetchJob implements FetchJob {
   constructor(revisions: readonly RevisionRef[], options: FetchJobOptions) {
     this.#options = options;
     this.#maxBufferBytes = maxBufferBytesOf(options.context.pluginOptions);
-    this.#positions = new Map(revisions.map(({ id }, index) => [id, index]));
+    this.#revisions = revisions;
     this.#unfetchedCount = revisions.length;
   }
 
@@ -86,12 +85,13 @@ export class PlainFetchJob implements FetchJob {
   }
 
   async #refresh(read: FetchResult): Promise<FetchResult> {
-    const { refresh } = this.#options;
-    return refresh ? this.#inFeedOrder(await refresh(read)) : read;
+    const current = (await this.#options.refresh?.(read)) ?? read;
+    return current === read ? read : this.#inFeedOrder(current);
   }
 
   #inFeedOrder(result: FetchResult): FetchResult {
-    const positionOf = ({ _id }: Doc) => this.#positions.get(_id) ?? 0;
+    const positions = new Map(this.#revisions.map(({ id }, index) => [id, index]));
+    const positionOf = ({ _id }: Doc) => positions.get(_id) ?? 0;
     return { ...result, docs: [...result.docs].sort((a, b) => positionOf(a) - positionOf(b)) };
   }
 
@@ -145,10 +145,13 @@ export class PlainFetchJob implements FetchJob {
   async #completeGroup(group: Group): Promise<FetchResult> {
     const { refresh } = this.#options;
     let result = await this.#complete(createResult({ docs: group.docs }));
-    for (let tries = 0; refresh && result.missing.length > 0 && tries < MAX_REFRESHES; tries++) {
-      const current = await refresh(createResult({ missing: result.missing }));
+    for (let tries = 0; refresh && tries < MAX_REFRESHES; tries++) {
+      const missing = missingOf(result);
+      if (missing.length === 0) break;
+      const others = result.undelivered.filter((entry) => !missing.includes(entry));
+      const current = await refresh(createResult({ undelivered: missing }));
       const completed = await this.#complete(current);
-      result = this.#inFeedOrder(mergeResults([{ ...result, missing: [] }, completed]));
+      result = this.#inFeedOrder(mergeResults([{ ...result, undelivered: others }, completed]));
     }
     group.isComplete = true;
     return result;

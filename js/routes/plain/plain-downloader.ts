@@ -19,7 +19,6 @@ import { restoreAttachments } from '../download/restore.js';
 import { findReusable } from '../download/reuse.js';
 import { readAttachment, setAttachmentData } from '../download/stubs.js';
 import { maxBufferBytesOf } from '../download/read-sizer.js';
-import { createResult, mergeResults } from '../download/results.js';
 import type {
   Downloader,
   DownloaderOptions,
@@ -27,6 +26,7 @@ import type {
   FetchJob,
   FetchResult,
   Refresh,
+  Undelivered,
 } from '../download/types.js';
 import { PlainFetchJob } from './fetch-job.js';
 import { RevisionQueue } from './revision-queue.js';
@@ -107,11 +107,10 @@ export class PlainDownloader implements Downloader {
     throwIfAborted(this.#signal);
     if (source.isRemote)
       throwIfSet(findGeneralFailure(Array.from(errors.values()), docsWithStubs.length));
-    const failures = await pMap(Array.from(errors), ([doc, error]) =>
+    const undelivered = await pMap(Array.from(errors), ([doc, error]) =>
       this.#toFailure(revisionOf(doc), error),
     );
-    const completed = createResult({ docs: docs.filter((doc) => !errors.has(doc)) });
-    return mergeResults([completed, ...failures]);
+    return { docs: docs.filter((doc) => !errors.has(doc)), undelivered };
   }
 
   #read(doc: Doc, name: string, stub: Attachment): Promise<BinaryData> {
@@ -137,9 +136,9 @@ export class PlainDownloader implements Downloader {
     await this.#context.source.info();
   }
 
-  async #toFailure(revision: RevisionRef, error: Error): Promise<FetchResult> {
-    if (await this.#isMissing(revision)) return createResult({ missing: [revision] });
-    return createResult({ failed: [{ revision, error }] });
+  async #toFailure(revision: RevisionRef, error: Error): Promise<Undelivered> {
+    if (await this.#isMissing(revision)) return { reason: 'missing', revision };
+    return { reason: 'failed', revision, error };
   }
 
   /** Whether the revision was edited and compacted since it was read. */

@@ -98,10 +98,13 @@ async function fetchAll(options, revisions, { waitForAll = false } = {}) {
     assert.ok(Object.values(result).flat().length > 0, 'a result covers no revision');
     results.push(result);
   }
+  const undelivered = results.flatMap((result) => result.undelivered);
   return {
     docs: results.flatMap(({ docs }) => docs),
-    missing: results.flatMap(({ missing }) => missing),
-    failed: results.flatMap(({ failed }) => failed),
+    missing: undelivered
+      .filter(({ reason }) => reason === 'missing')
+      .map(({ revision }) => revision),
+    failed: undelivered.filter((entry) => entry.reason === 'failed'),
     counts: results.map(({ docs }) => docs.length),
   };
 }

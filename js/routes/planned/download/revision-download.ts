@@ -83,15 +83,16 @@ export class RevisionDownload {
   moveTo(result: FetchResult): void {
     const { revision } = this;
     if (this.#deferredFiles) {
-      result.deferred.push(...this.#deferredFiles);
+      for (const lacking of this.#deferredFiles)
+        result.undelivered.push({ reason: 'deferred', ...lacking });
     } else if (!this.lacksAttachments) {
       addOutcome(result, revision, this.#outcome);
     } else if (this.#lacking.some(({ shared }) => shared.isRevisionMissing)) {
       // It may have been edited and compacted in the meantime.
-      result.missing.push(revision);
+      result.undelivered.push({ reason: 'missing', revision });
     } else {
       const error = revisionError(revision, this.#attachmentError, 'fast_sync_attachment');
-      result.failed.push({ revision, error });
+      result.undelivered.push({ reason: 'failed', revision, error });
     }
     this.recordRead(UNREAD);
   }
