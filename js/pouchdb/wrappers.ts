@@ -161,7 +161,9 @@ export async function bulkGetWithHistories(
   const isPlainRead = ({ docs, attachments }: BulkGetQuery) =>
     !attachments && docs.every(({ rev }) => rev);
   const read = isWrapped(db, 'bulkGet') ? readAndSaveHistories : implementation;
-  const { results } = await withWrappers(db, 'bulkGet', read, isPlainRead)(query);
+  // The app's code may change the entries in place.
+  const docs = query.docs.map((entry) => ({ ...entry }));
+  const { results } = await withWrappers(db, 'bulkGet', read, isPlainRead)({ ...query, docs });
   const incompleteRows = rowsOf(results).filter(({ ok }) => ok && !ok._revisions);
   await Promise.all(incompleteRows.map(restoreHistory));
   return results;

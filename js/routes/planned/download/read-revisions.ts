@@ -45,7 +45,7 @@ export async function readRevisions(revisions: RevisionRef[], options: ReadOptio
     });
     return { results };
   };
-  const query = { docs: revisions.map((entry) => ({ ...entry })), revs: true, latest: true };
+  const query = { docs: revisions, revs: true, latest: true };
   try {
     const results = await bulkGetWithHistories(source.pouch, query, respond);
     onPart({ results, byteCount, isLast: !failure });
