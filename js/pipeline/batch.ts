@@ -23,8 +23,6 @@ import type { WriteCallbacks, WriteResult } from './writer.js';
 
 export interface BatchParams {
   page: ChangesPage;
-  /** Changes up to the page's `lastSeq` that were skipped because they came from the target. */
-  echoes: Change[];
   diff: Promise<DiffResult>;
   /** Resolves with `undefined` if there is nothing to fetch. */
   fetchJob: Promise<FetchJob | undefined>;
@@ -123,13 +121,13 @@ export class Batch {
 
   /** Finishes the batch, and returns the changes that the target already had. */
   async finish(): Promise<Change[]> {
-    const { page, echoes, onFinish } = this.#params;
+    const { page, onFinish } = this.#params;
     await onFinish();
-    if (page.changes.length === 0) return echoes;
+    if (page.changes.length === 0) return [];
     const { missing, failed } = await this.#params.diff;
     const isPresent = ({ id }: Change) =>
       !missing.hasDocument(id) && !failed.some((row) => row.id === id);
-    return [...page.changes.filter(isPresent), ...echoes];
+    return page.changes.filter(isPresent);
   }
 
   #handleUndelivered(entry: Undelivered): void {

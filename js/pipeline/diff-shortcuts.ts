@@ -16,8 +16,8 @@ const MAX_SMALL_BATCH_CHANGES = 50;
 
 /** Hints about which revisions the server has, based on the records of earlier transfers. */
 export interface UploadHints {
-  /** Whether the pull of the same `sync` has just fetched this change from the server. */
-  isEcho(change: Change): boolean;
+  /** Whether the pull of the same `sync` has just fetched this change. If so, the caller skips it. */
+  skipsEcho(change: Change): boolean;
   /** Whether the server most likely has none of these revisions. */
   areNewEdits(changes: Change[]): Promise<boolean>;
 }
@@ -66,18 +66,11 @@ export class DiffShortcuts {
     this.#comparesUpToSeq = Math.max(this.#comparesUpToSeq, seq);
   }
 
-  /** Returns the changes that came from the target, and so need not be compared at all. */
-  selectEchoes(changes: Change[]): Change[] {
-    const { uploads, isRetry } = this.#hints;
-    if (!uploads || isRetry || !this.#context.target.canSkipDiff) return [];
-    return changes.filter((change) => uploads.isEcho(change));
-  }
-
-  /** Removes the changes that an earlier call has pulled. Unlike echoes, they need no samples. */
-  withoutPulledEarlier(changes: Change[]): Change[] {
-    const { earlierPull } = this.#hints;
-    if (!earlierPull || !this.#context.target.canSkipDiff) return changes;
-    return changes.filter((change) => !earlierPull.skips(change));
+  /** Removes the changes that this `sync` or an earlier call has pulled from the target. */
+  withoutEchoes(changes: Change[]): Change[] {
+    const { uploads, earlierPull, isRetry } = this.#hints;
+    if (!uploads || isRetry || !this.#context.target.canSkipDiff) return changes;
+    return changes.filter((change) => !earlierPull?.skips(change) && !uploads.skipsEcho(change));
   }
 
   /** Returns the first of the changes that {@link diffUnlessFailing} would not compare. */

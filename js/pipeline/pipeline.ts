@@ -5,7 +5,7 @@ import type { FeedDeferral } from '../routes/plain/feed-deferral.js';
 import type { Interruption } from '../routes/planned/feed/http-reader.js';
 import { openFeed } from '../routes/feed/open-feed.js';
 import { FIRST_PAGE_ROWS } from '../routes/planned/feed/page-sizer.js';
-import type { ChangesPage, ChangesReader } from '../routes/feed/types.js';
+import type { ChangesPage, ChangesReader, FeedPage } from '../routes/feed/types.js';
 import { hasRevisionTrees, isLocal, isPlainRemote } from '../routes/choose-route.js';
 import { createDownloader } from '../routes/download/create-downloader.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../routes/download/read-sizer.js';
@@ -34,12 +34,7 @@ import { CurrentLeaves } from './current-leaves.js';
 import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
 import { FailureRun } from './failure-run.js';
-import {
-  batchSizeOf,
-  MAX_QUEUED_CHANGES,
-  maxQueuedChangesOf,
-  writesWholeBatches,
-} from './read-ahead.js';
+import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './read-ahead.js';
 import type { Stages } from './stages.js';
 
 /** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */
@@ -91,10 +86,8 @@ export interface NextBatchCallbacks {
   /**
    * Is called if the changes up to `seq` need no work, because they were filtered out or are
    * echoes.
-   *
-   * @param echoes - The newest of the changes that came from the target.
    */
-  onSkipped?: (seq: Seq, echoes: Change[]) => Promise<void>;
+  onSkipped?: (seq: Seq) => Promise<void>;
 }
 
 export class Pipeline {
@@ -124,8 +117,6 @@ export class Pipeline {
   #processedSeq: Seq;
   /** The end of the latest page, if that page needed no work and has not been reported yet. */
   #skippedSeq: Seq | undefined;
-  /** The newest echoes that have not been reported yet. */
-  #echoes: Change[] = [];
   #changeCount = 0;
   #hasTestedRecovery = false;
   /** The changes after the latest page that was taken, if the source reports them. */
@@ -181,7 +172,7 @@ export class Pipeline {
       if (!next && this.#skippedSeq !== undefined) {
         this.#processedSeq = this.#skippedSeq;
         this.#skippedSeq = undefined;
-        await onSkipped?.(this.#processedSeq, this.#echoes.splice(0));
+        await onSkipped?.(this.#processedSeq);
         continue;
       }
 
@@ -266,10 +257,12 @@ export class Pipeline {
       while (this.#isQueueFull(isCaughtUp) && !this.#signal.aborted)
         await this.#consumed.wait(this.#signal);
       if (this.#signal.aborted || this.#failure) return;
-      const page = await this.#readRelevantChanges();
+      const listed = await this.#reader.next();
+      throwIfAborted(this.#signal);
+      const page = this.#selectRelevant(listed);
       if (page.changes.length === 0 && !page.isEnd) {
         this.#skip(page);
-        if (isCaughtUp) await this.#letEchoesAccumulate(page);
+        if (isCaughtUp) await this.#letEchoesAccumulate(listed);
         continue;
       }
 
@@ -325,18 +318,11 @@ export class Pipeline {
     );
   }
 
-  /** Reads a page, and removes the changes that are filtered out, superseded or pulled. */
-  async #readRelevantChanges(): Promise<ChangesPage> {
-    const { source } = this.#context;
-    const page = await this.#reader.next();
-    throwIfAborted(this.#signal);
-    const listed = page.changes.map(toChange);
-    if (source.isRemote) return { ...page, changes: listed };
-    const current = this.#shortcuts.withoutPulledEarlier(withoutSuperseded(listed));
-    const echoes = new Set(this.#shortcuts.selectEchoes(current));
-    if (echoes.size === 0) return { ...page, changes: current };
-    this.#echoes = [...this.#echoes, ...Array.from(echoes)].slice(-MAX_QUEUED_CHANGES);
-    return { ...page, changes: current.filter((change) => !echoes.has(change)) };
+  /** Removes the changes that are superseded or pulled. */
+  #selectRelevant(page: FeedPage): ChangesPage {
+    const changes = page.changes.map(toChange);
+    if (this.#context.source.isRemote) return { ...page, changes };
+    return { ...page, changes: this.#shortcuts.withoutEchoes(withoutSuperseded(changes)) };
   }
 
   #skip({ lastSeq, pending }: ChangesPage): void {
@@ -349,9 +335,9 @@ export class Pipeline {
   }
 
   /** A live feed delivers a pulled backlog row by row, and each page costs a local write. */
-  async #letEchoesAccumulate({ lastSeq }: ChangesPage): Promise<void> {
+  async #letEchoesAccumulate({ changes: echoes, lastSeq }: FeedPage): Promise<void> {
     const { source } = this.#context;
-    const hasFewEchoes = this.#echoes.length > 0 && this.#echoes.length < BUILTIN_BATCH_SIZE;
+    const hasFewEchoes = echoes.length > 0 && echoes.length < BUILTIN_BATCH_SIZE;
     if (!hasFewEchoes || !isLocal(source)) return;
     const unreadCount = (await source.updateSeq()) - seqNumber(lastSeq);
     if (unreadCount >= BUILTIN_BATCH_SIZE) await sleep(ECHO_DELAY_MS, this.#signal);
@@ -391,7 +377,6 @@ export class Pipeline {
     return new Batch({
       page,
       origin,
-      echoes: origin === 'feed' ? this.#echoes.splice(0) : [],
       diff,
       fetchJob,
       context,
@@ -496,7 +481,6 @@ export class Pipeline {
     stages.retryQueue.startBatch(changes);
     return new Batch({
       page,
-      echoes: [],
       diff: Promise.resolve(group.diff),
       fetchJob: Promise.resolve(group.fetchJob),
       origin: 'deferred',

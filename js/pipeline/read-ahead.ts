@@ -6,7 +6,7 @@ import type { ReplicateOptions } from '../pouchdb/internals.js';
 import type { TransferContext } from './context.js';
 
 /** Limit on changes that are read but not yet taken. It is one full page of a server's feed. */
-export const MAX_QUEUED_CHANGES = 4_000;
+const MAX_QUEUED_CHANGES = 4_000;
 
 /** The default `batches_limit` of PouchDB's built-in replicator. */
 const BUILTIN_BATCHES_LIMIT = 10;

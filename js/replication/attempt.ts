@@ -164,10 +164,11 @@ export class Attempt implements PushAttempt {
     this.#reportIdlePush();
     this.#batch = await this.#pipeline.nextBatch({
       onIdle: isCaughtUp ? this.#callbacks.onIdle : undefined,
-      onSkipped: (seq, echoes) => this.#skipChanges(seq, echoes),
+      onSkipped: (seq) => this.#skipChanges(seq),
     });
     this.#hasBatchWritten = false;
     const { page, origin } = this.#batch;
+    if (origin === 'feed') this.#observer?.afterRead(page.changes);
     if (this.#isInitialFeed(this.#batch)) this.#pullRecorder?.addPage(page);
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
     if (origin === 'feed') progress.startBatch(page.changes, await this.#countChangesAfter(page));
@@ -182,8 +183,7 @@ export class Attempt implements PushAttempt {
     throwIfAborted(this.#signal);
   }
 
-  async #skipChanges(seq: Seq, echoes: Change[]): Promise<void> {
-    this.#checkpointer.addSamples(leavesOfAll(echoes));
+  async #skipChanges(seq: Seq): Promise<void> {
     await this.#advance(seq, [], { isUrgent: false });
     this.#direction.hooks.onAdvanced();
     this.#reportIdlePush();
@@ -347,6 +347,7 @@ export class Attempt implements PushAttempt {
     const { retryQueue } = this.#direction.stages;
     if (retryQueue.shouldRepeatDenied)
       throw new RestartRequiredError('Documents were denied before an earlier one had arrived');
+    this.#checkpointer.addSamples(this.#observer?.takeEchoes() ?? []);
     const isBlocked = this.#isCheckpointBlocked;
     const stableSeq = await source.stableSeq(seq);
     const hasBecomeStable = this.#direction.updateSeqStability(stableSeq !== undefined);

@@ -17,7 +17,7 @@ import {
   toRevsDiffRequest,
 } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import { hasAlignedShards, HASH_RANGE_COUNT, hashRangeOf } from '../protocol/shards.js';
+import { hasKnownShards, selectNewestOfEachShard } from '../protocol/shards.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { isArray } from '../util/guards.js';
 import { covers, type PullMemory } from './pull-memory.js';
@@ -39,7 +39,7 @@ export class EarlierPull {
     this.#remote = remote;
     this.#memory = { ...memory, keys: '' };
     this.#keys = new Set(keys);
-    this.#newest = selectNewestOfEachShard(keys);
+    this.#newest = selectNewestOfEachShard(keys.map(parseRevisionKey));
   }
 
   /** Whether all leaves of a local change were pulled. If so, the caller is taken to skip it. */
@@ -58,7 +58,7 @@ export class EarlierPull {
     if (this.#keys.size === 0) return true;
     const isValid = await this.#hasCheckpointAnd(async () => {
       const info = await this.#remote.optionalInfo();
-      if (!info || !hasAlignedShards(info)) return false;
+      if (!info || !hasKnownShards(info)) return false;
       // PouchDB would upload a purged revision again.
       if (purgeCountOf(info) > 0) return false;
       return seqNumber(info.update_seq) >= this.#memory.updateSeq;
@@ -105,21 +105,4 @@ export class EarlierPull {
       return false;
     }
   }
-}
-
-/**
- * Returns the last revision of each hash range. A feed lists each shard in the order of its writes,
- * but may list one shard after the other, so the feed's last rows would not do.
- *
- * @param keys - In the order of the feed.
- */
-function selectNewestOfEachShard(keys: readonly string[]): RevisionRef[] {
-  const newestByRange = new Map<number, RevisionRef>();
-  for (const key of [...keys].reverse()) {
-    const revision = parseRevisionKey(key);
-    const range = hashRangeOf(revision.id);
-    if (!newestByRange.has(range)) newestByRange.set(range, revision);
-    if (newestByRange.size === HASH_RANGE_COUNT) break;
-  }
-  return Array.from(newestByRange.values());
 }

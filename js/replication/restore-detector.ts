@@ -10,7 +10,12 @@
 //
 // For such a backup of the source, see feed-guard.ts.
 import type { Database } from '../routes/choose-route.js';
-import { findLoss, type Loss, type LossOptions } from '../routes/lost-revisions.js';
+import {
+  findLoss,
+  selectEchoSample,
+  type Loss,
+  type LossOptions,
+} from '../routes/lost-revisions.js';
 import type { Sample } from '../routes/write-tally.js';
 import { RestartRequiredError } from '../errors.js';
 import { isThrottled, mayBeOutage } from '../http/retry-policy.js';
@@ -21,7 +26,7 @@ import { canonicalUrl } from '../util/url.js';
 import type { CheckpointLog } from './checkpoint-log.js';
 
 /**
- * Of the revisions that needed no upload, one in this many is looked up: two per batch at PouchDB's
+ * Of the revisions that a diff has found, one in this many is looked up: two per batch at PouchDB's
  * default batch size.
  */
 const SAMPLE_INTERVAL = 50;
@@ -189,11 +194,13 @@ async function findFirstLoss(
 function selectRoutineSamples(samples: Sample[][]): Sample[] {
   const isUpload = ({ failuresBeforeUpload }: Sample) => failuresBeforeUpload !== undefined;
   const earlierUploads = samples.filter((list) => list.some(isUpload)).slice(0, -1);
-  const present = samples.flat().filter((sample) => !isUpload(sample));
+  const isEcho = ({ feedPosition }: Sample) => feedPosition !== undefined;
+  const present = samples.flat().filter((sample) => !isUpload(sample) && !isEcho(sample));
   // A single change is not worth a request, because the checkpoint follows it promptly.
   const presentNewestFirst = present.length > 1 ? present.reverse() : [];
   return [
     ...earlierUploads.flat(),
+    ...selectEchoSample(samples.flat().filter(isEcho)),
     ...presentNewestFirst.filter((_, index) => index % SAMPLE_INTERVAL === 0),
   ];
 }

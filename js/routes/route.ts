@@ -17,6 +17,7 @@ import { isEmptyDatabase, purgeCountOf } from '../protocol/database-info.js';
 import { selectMissing, type DiffFunction } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
+import { hasKnownShards } from '../protocol/shards.js';
 import type {
   Attachment,
   DatabaseInfo,
@@ -44,6 +45,7 @@ export abstract class BaseDatabase {
   abstract readonly quorumMissCount: number;
   #initialPurgeCount: number | undefined;
   #latestPurgeCount: number | undefined;
+  #hasKnownShards = true;
 
   constructor(pouch: PouchInstance, log: Log) {
     this.pouch = pouch;
@@ -125,7 +127,13 @@ export abstract class BaseDatabase {
     return this.#initialPurgeCount ?? Infinity;
   }
 
-  protected recordPurgeCount(info: DatabaseInfo): void {
+  /** False once {@link info} has shown that a sample cannot cover every shard. */
+  get hasKnownShards(): boolean {
+    return this.#hasKnownShards;
+  }
+
+  protected recordInfo(info: DatabaseInfo): void {
+    this.#hasKnownShards = hasKnownShards(info);
     this.#latestPurgeCount = purgeCountOf(info);
     this.#initialPurgeCount ??= this.#latestPurgeCount;
   }

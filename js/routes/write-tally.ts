@@ -9,6 +9,8 @@ import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
 export interface Sample extends RevisionRef {
   /** The server's `failureCount` before it was uploaded. Absent if it needed no upload. */
   failuresBeforeUpload?: number;
+  /** Set if it was pulled, and never compared. Later rows of the server's feed have higher ones. */
+  feedPosition?: number;
 }
 
 export class WriteTally {

@@ -7,6 +7,7 @@ import type { PullObserver } from '../pipeline/priority-docs.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { Change, Doc, DocLeaves, Seq } from '../protocol/types.js';
+import type { Sample } from '../routes/write-tally.js';
 import { PushTracker } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';
 
@@ -33,6 +34,16 @@ export class UploadObserver implements PullObserver {
   /** Call this once the checkpoints have confirmed where the pass starts. */
   async started(): Promise<void> {
     await this.#push?.loadEarlierRecords();
+  }
+
+  /** Call this with each page of the source's feed, but not with retries. */
+  afterRead(changes: Change[]): void {
+    if (!this.#push) this.#remoteState.recentPulls.addRows(changes);
+  }
+
+  /** See {@link PushTracker.takeEchoes}. */
+  takeEchoes(): Sample[] {
+    return this.#push?.takeEchoes() ?? [];
   }
 
   afterDiff(changes: Change[], diff: DiffResult): Promise<void> {

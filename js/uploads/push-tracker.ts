@@ -1,6 +1,6 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
-import { confirmLoss } from '../routes/lost-revisions.js';
+import { confirmLoss, selectEchoSample } from '../routes/lost-revisions.js';
 import { isDenial } from '../errors.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
@@ -11,6 +11,7 @@ import { RevisionSet } from '../protocol/revision-set.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { BulkDocsResult, Change, DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
+import type { Sample } from '../routes/write-tally.js';
 import { flatMap } from '../util/lists.js';
 import type { RecordUpdate } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
@@ -19,6 +20,9 @@ import { scopeOf } from './scope.js';
 
 /** With more chunks of hashes than this, asking the server is cheaper than reading them. */
 const MAX_CHUNKS_PER_EDIT = 1;
+
+/** Bounds the memory while an upload keeps the pass from advancing. */
+const MAX_ECHOES = 4_000;
 
 /** Returns the leaves that a diff did not find on the target, or could not compare. */
 export function unconfirmedLeaves(
@@ -49,6 +53,7 @@ export class PushTracker implements UploadHints {
   #earlierRecords: UploadRecordView | undefined;
   /** The leaves of the current batch that the server has not confirmed. */
   #unconfirmed = new RevisionSet();
+  #echoes: Sample[] = [];
 
   /** @param since - The local sequence at which the pass starts. */
   constructor(remoteState: RemoteState, pushOptions: FeedOptions, since: Seq) {
@@ -80,8 +85,18 @@ export class PushTracker implements UploadHints {
     this.#isStale = true;
   }
 
-  isEcho(change: Change): boolean {
-    return this.#remoteState.wasPulled(change);
+  skipsEcho(change: Change): boolean {
+    const { recentPulls, remote } = this.#remoteState;
+    const feedPosition = recentPulls.findFeedPosition(change);
+    if (feedPosition === undefined || !remote.hasKnownShards) return false;
+    if (this.#echoes.length > MAX_ECHOES) this.#echoes = selectEchoSample(this.#echoes);
+    for (const { id, rev } of change.leaves) this.#echoes.push({ id, rev, feedPosition });
+    return true;
+  }
+
+  /** Returns the echoes that were skipped since the last call. The next checkpoint must check them. */
+  takeEchoes(): Sample[] {
+    return this.#echoes.splice(0);
   }
 
   async areNewEdits(changes: Change[]): Promise<boolean> {

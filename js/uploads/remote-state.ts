@@ -11,19 +11,13 @@ import { mayBeOutage } from '../http/retry-policy.js';
 import { builtinReadSize } from '../options.js';
 import type { DatabaseArgument, ReplicateOptions } from '../pouchdb/internals.js';
 import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
-import { RevisionSet } from '../protocol/revision-set.js';
 import { leavesOf, leavesOfAll } from '../protocol/revisions.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
+import { RecentPulls } from './recent-pulls.js';
 import { UploadRecordView } from './record-view.js';
 import { UploadRecordStore } from './record-store.js';
 import { scopeOf } from './scope.js';
-
-/**
- * Bounds the memory for recently pulled revisions. If more are pulled before the push reads their
- * changes, the push checks them with `_revs_diff` instead of skipping them.
- */
-const MAX_RECENT_REVISIONS = 20_000;
 
 /** The number of changes that a restore check looks up. It equals PouchDB's default batch size. */
 const RESTORE_SAMPLE_ROWS = 100;
@@ -50,9 +44,9 @@ export class RemoteState {
   readonly local: PouchDatabase;
   /** It is replaced if the replication changes to the plain route. */
   remote: Database;
+  readonly recentPulls = new RecentPulls();
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
-  readonly #recentlyPulled = new RevisionSet();
   #restoreCount = 0;
 
   constructor(local: PouchDatabase, remote: Database) {
@@ -84,12 +78,7 @@ export class RemoteState {
   reset(): void {
     this.#recordStore = undefined;
     this.#interruptedPullCheck = undefined;
-    this.#recentlyPulled.clear();
-  }
-
-  /** Whether all leaves of a local change have just been pulled. */
-  wasPulled({ leaves }: DocLeaves): boolean {
-    return leaves.every((leaf) => this.#recentlyPulled.has(leaf));
+    this.recentPulls.clear();
   }
 
   /**
@@ -104,10 +93,9 @@ export class RemoteState {
     revisions: RevisionRef[],
     { writeCount = revisions.length } = {},
   ): Promise<void> {
-    const present = revisions.filter((leaf) => !this.#recentlyPulled.has(leaf));
+    const present = revisions.filter((leaf) => !this.recentPulls.has(leaf));
     if (present.length === 0) return;
-    if (this.#recentlyPulled.size > MAX_RECENT_REVISIONS) this.#recentlyPulled.clear();
-    for (const leaf of present) this.#recentlyPulled.add(leaf);
+    for (const leaf of present) this.recentPulls.add(leaf);
     try {
       const [recordStore, updateSeq] = await Promise.all([
         this.recordStore(),
@@ -148,7 +136,7 @@ export class RemoteState {
   async handleRestore(): Promise<void> {
     this.local.log.warn('The server may have lost documents; discarding the upload records');
     this.#restoreCount += 1;
-    this.#recentlyPulled.clear();
+    this.recentPulls.clear();
     const recordStore = await this.recordStore();
     await recordStore.clear();
   }

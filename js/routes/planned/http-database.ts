@@ -612,7 +612,7 @@ export class HttpDatabase extends BaseDatabase {
     const info = parseDatabaseInfo(body);
     this.#latestInfo = info;
     if (info.update_seq !== undefined) this.#probeUrl = this.baseUrl;
-    this.recordPurgeCount(info);
+    this.recordInfo(info);
     return info;
   }
 

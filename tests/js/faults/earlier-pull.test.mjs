@@ -12,8 +12,8 @@ import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
 const NOTE_COUNT = 210;
-/** One for each hash range. */
-const SAMPLE_SIZE = 64;
+/** It depends on the hashes of the IDs. */
+const SAMPLE_SIZE = 55;
 const CHECKPOINT_READ = { method: 'GET', path: /_local/ };
 const CHECKPOINT_WRITE = { method: 'PUT', path: /_local/ };
 
@@ -229,7 +229,7 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
       await db.replicate.from(url);
     }
     await db.replicate.to(url);
-    assert.equal(listDiffedIds().length, SAMPLE_SIZE);
+    assert.equal(listDiffedIds().length, SAMPLE_SIZE + 2);
   });
 
   test('skips the notes if the device has pushed before its first pull', async (t) => {
@@ -265,7 +265,7 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
     assert.equal(new Set(listDiffedIds()).size, NOTE_COUNT);
   });
 
-  for (const info of [{ props: { partitioned: true } }, { cluster: { q: 6, n: 1 } }]) {
+  for (const info of [{ props: { partitioned: true } }, { cluster: { q: 24, n: 1 } }]) {
     test(`compares everything in a database with ${JSON.stringify(info)}`, async (t) => {
       const { couch, url, db, listDiffedIds } = await setup(t, withWasm);
       const action = faults.mapJson((actual) => ({ ...actual, ...info }));

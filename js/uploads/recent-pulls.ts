@@ -1,0 +1,42 @@
+// Remembers what the pull of a `sync` has just written. These revisions reappear in the local feed as
+// "echoes", which the push need not compare.
+import { RevisionSet } from '../protocol/revision-set.js';
+import type { DocLeaves, RevisionRef } from '../protocol/types.js';
+
+/** If more are pulled before the push reads their changes, it compares them. */
+const MAX_REVISIONS = 20_000;
+
+export class RecentPulls {
+  readonly #revisions = new RevisionSet();
+  /** By ID. The local feed has another order, because attachments and retries delay a write. */
+  readonly #feedPositions = new Map<string, number>();
+  #rowCount = 0;
+
+  /** Call this with each page of the server's feed, before its documents are written. */
+  addRows(rows: DocLeaves[]): void {
+    if (Math.max(this.#revisions.size, this.#feedPositions.size) > MAX_REVISIONS) this.clear();
+    for (const { id } of rows) {
+      this.#rowCount += 1;
+      this.#feedPositions.set(id, this.#rowCount);
+    }
+  }
+
+  /** Ignores a document that the feed has not listed yet, as with the `first` option. */
+  add(revision: RevisionRef): void {
+    if (this.#feedPositions.has(revision.id)) this.#revisions.add(revision);
+  }
+
+  has(revision: RevisionRef): boolean {
+    return this.#revisions.has(revision);
+  }
+
+  /** Returns the position in the server's feed, if all leaves of a local change were pulled. */
+  findFeedPosition({ id, leaves }: DocLeaves): number | undefined {
+    return leaves.every((leaf) => this.has(leaf)) ? this.#feedPositions.get(id) : undefined;
+  }
+
+  clear(): void {
+    this.#revisions.clear();
+    this.#feedPositions.clear();
+  }
+}

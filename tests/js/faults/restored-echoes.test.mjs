@@ -1,0 +1,73 @@
+// Tests that a live sync uploads a note again which the server has lost right after its download. No
+// request fails, and no checkpoint goes back, so only a lookup of that note reveals the restore.
+
+import assert from 'node:assert/strict';
+import { describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { faults } from '../../support/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
+import '../../support/virtual-time.mjs';
+
+/** Longer than a sync and its repair take. */
+const SETTLE_MS = 20_000;
+
+/** Creates a server whose feed lists its two shards one after the other. */
+async function setup(t, PouchDB, noteCount) {
+  const { couch, database, url } = await setupServer(t, { q: 2, roundTripMs: 10 });
+  const db = createLocalDb(t, PouchDB);
+  const notes = makeDocs(noteCount);
+  database.bulkDocs(notes);
+  database.feedOrder = [];
+  const newestOfFirstShard = notes.findLast(({ _id }) => database.shardOf(_id) === 0) ?? notes[0];
+
+  async function assertRepaired(lostId, options = {}) {
+    let wasLost = false;
+    const action = faults.mapJson((body) => {
+      if (body.results.some(({ id }) => id === lostId)) wasLost ||= database.docs.delete(lostId);
+      return body;
+    });
+    couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action });
+    const sync = db.sync(url, { live: true, retry: true, ...options });
+    await sleep(SETTLE_MS);
+    sync.cancel();
+    await sync;
+    assert.ok(wasLost);
+    assert.ok(database.docs.has(lostId));
+  }
+
+  return { couch, notes, newestId: newestOfFirstShard._id, assertRepaired };
+}
+
+for (const [variant, PouchDB] of Object.entries(getPouchVariants(9))) {
+  describe(variant, { timeout: 60_000 }, () => {
+    for (const noteCount of [1, 10, 420]) {
+      test(`repairs the newest note of a shard after a pull of ${noteCount}`, async (t) => {
+        const { newestId, assertRepaired } = await setup(t, PouchDB, noteCount);
+        await assertRepaired(newestId);
+      });
+    }
+  });
+}
+
+describe('a lost note is also repaired', { timeout: 60_000 }, () => {
+  const { withWasm } = getPouchVariants(9);
+
+  test('if it was written before older ones', async (t) => {
+    const { newestId, assertRepaired } = await setup(t, withWasm, 420);
+    await assertRepaired(newestId, { fastSync: { first: { doc_ids: [newestId] } } });
+  });
+
+  test('if thousands of echoes follow it', async (t) => {
+    const { newestId, assertRepaired } = await setup(t, withWasm, 9_000);
+    await assertRepaired(newestId);
+  });
+
+  test('in a partitioned database, where any note may be the newest of its shard', async (t) => {
+    const { couch, notes, assertRepaired } = await setup(t, withWasm, 420);
+    const action = faults.mapJson((info) => ({ ...info, props: { partitioned: true } }));
+    couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action });
+    await assertRepaired(notes[0]._id);
+  });
+});
