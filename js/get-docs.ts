@@ -108,9 +108,9 @@ async function fetchPlain(
   const rows = results.flatMap((result) => result.docs);
   const downloader = new PlainDownloader({ ...context, source }, { signal });
   const { docs, undelivered } = await downloader.addAttachments(docsOf(rows));
-  const [first] = undelivered;
-  if (first?.reason === 'failed') throw first.error;
-  if (first) throw revisionError(first.revision, { status: 404 }, 'fast_sync_attachment');
+  for (const entry of undelivered) if (entry.reason === 'failed') throw entry.error;
+  const [compacted] = undelivered;
+  if (compacted) throw revisionError(compacted.revision, { status: 404 }, 'fast_sync_attachment');
   return { ok: rows.every(({ error }) => !error), docs };
 }
 

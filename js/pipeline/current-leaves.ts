@@ -61,7 +61,8 @@ export class CurrentLeaves {
       docs.push(...current.docs);
       for (const entry of current.undelivered) {
         const isReplaced = replacements.has(revisionKey(entry.revision));
-        if (entry.reason !== 'missing' && !isReplaced) undelivered.push(entry);
+        const isExcluded = entry.reason === 'omitted' && !isReplaced;
+        if (isExcluded || entry.reason === 'failed') undelivered.push(entry);
       }
     }
     for (const revision of distinctLeaves(replacements))

@@ -23,7 +23,7 @@ import type { Change, Doc, RevisionRef } from '../protocol/types.js';
 import { hasRevisionTrees } from '../routes/choose-route.js';
 import { createDownloader } from '../routes/download/create-downloader.js';
 import { maxBufferBytesOf } from '../routes/download/read-sizer.js';
-import { createResult, mergeResults } from '../routes/download/results.js';
+import { mergeResults } from '../routes/download/results.js';
 import type { Downloader, FetchJob, FetchResult, Refresh } from '../routes/download/types.js';
 import { Notifier, throwIfAborted } from '../util/async.js';
 import type { TransferContext } from './context.js';
@@ -135,7 +135,7 @@ export class DeferredTransfer {
       if (ids.size > 0) await this.#deliver(arrived, diff, fetched);
     }
     // The target already has these revisions, or no longer needs them.
-    if (remaining.length > 0) await this.#deliver(remaining, diff, createResult({}));
+    if (remaining.length > 0) await this.#deliver(remaining, diff, { docs: [], undelivered: [] });
   }
 
   #selectGroups(): DeferredRevision[][] {

@@ -67,7 +67,7 @@ export class DiffShortcuts {
   }
 
   /** Removes the changes that this `sync` or an earlier call has pulled from the target. */
-  withoutEchoes(changes: Change[]): Change[] {
+  withoutPulled(changes: Change[]): Change[] {
     const { uploads, earlierPull, isRetry } = this.#hints;
     if (!uploads || isRetry || !this.#context.target.canSkipDiff) return changes;
     return changes.filter((change) => !earlierPull?.skips(change) && !uploads.skipsEcho(change));

@@ -1,7 +1,7 @@
 // The result of comparing rows of a feed with a target.
 import { RevisionSet } from './revision-set.js';
 import { isReplicable, leavesOfAll, missingRevisionsOf } from './revisions.js';
-import type { BulkDocsResult, DocLeaves, RevisionRef, RevsDiff } from './types.js';
+import type { BulkDocsResult, DocLeaves, RevsDiff } from './types.js';
 
 export interface DiffResult {
   /** In the order in which to write them. */
@@ -21,19 +21,15 @@ export function allMissing(rows: readonly DocLeaves[]): RevisionSet {
 }
 
 /**
- * Returns the leaves that a diff lists.
+ * Returns the leaves that a diff lists, in the order of the rows. Neither CouchDB's nor PouchDB's
+ * diff keeps that order.
  *
- * @param order - CouchDB's response does not keep the order of the rows, which uploads need.
  * @throws like {@link missingRevisionsOf}.
  */
-export function selectMissing(
-  diff: RevsDiff,
-  rows: readonly DocLeaves[],
-  order: 'rows' | 'diff',
-): RevisionSet {
-  const rowsById = new Map(rows.map(({ id, leaves }, index) => [id, { leaves, index }]));
-  const missing = missingRevisionsOf(diff, (id) => rowsById.get(id)?.leaves);
-  const indexOf = ({ id }: RevisionRef) => rowsById.get(id)?.index ?? 0;
-  if (order === 'rows') missing.sort((a, b) => indexOf(a) - indexOf(b));
-  return new RevisionSet(missing);
+export function missingInFeedOrder(diff: RevsDiff, rows: readonly DocLeaves[]): RevisionSet {
+  const reported = new RevisionSet(missingRevisionsOf(diff));
+  const missing = new RevisionSet(leavesOfAll(rows).filter((leaf) => reported.has(leaf)));
+  // The app's own `revsDiff` may name other revisions than it was asked about.
+  if (missing.size < reported.size) for (const other of reported.list()) missing.add(other);
+  return missing;
 }

@@ -89,19 +89,12 @@ export function toRevsDiffRequest(rows: readonly DocLeaves[]): RevsDiffRequest {
   return request;
 }
 
-/**
- * @param leavesById - Returns the leaves that were compared. Those objects are used again.
- * @throws {TypeError} if an entry has no `missing`, as PouchDB's replicator does.
- */
-export function missingRevisionsOf(
-  diff: RevsDiff,
-  leavesById?: (id: string) => readonly RevisionRef[] | undefined,
-): RevisionRef[] {
+/** @throws {TypeError} if an entry has no `missing`, as PouchDB's replicator does. */
+export function missingRevisionsOf(diff: RevsDiff): RevisionRef[] {
   return flatMap(Object.keys(diff), (id) => {
     const missing = diff[id]?.missing;
     if (!missing) throw new TypeError(`The diff of ${id} has no \`missing\``);
-    const leaves = leavesById?.(id);
-    return missing.map((rev) => leaves?.find((leaf) => leaf.rev === rev) ?? { id, rev });
+    return missing.map((rev) => ({ id, rev }));
   });
 }
 

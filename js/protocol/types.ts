@@ -23,7 +23,7 @@ export interface DocLeaves {
 
 /**
  * A row that a replication works on. Its leaves are created once. The diff, the download, the
- * retries, the progress and the upload records all refer to these objects.
+ * progress and the upload records share them. A write goes by the documents, which may be newer.
  */
 export interface Change extends DocLeaves {
   seq: Seq;

@@ -6,7 +6,8 @@
 //
 // - after a failure, because PouchDB would stop and compare its batch again;
 // - if several uploads share a checkpoint, because PouchDB writes one after each;
-// - for revisions that needed no upload, because PouchDB compares even those that it has pulled.
+// - for revisions that a diff has found, because PouchDB writes a checkpoint after each diff;
+// - for pulled revisions, because PouchDB compares those too.
 //
 // For such a backup of the source, see feed-guard.ts.
 import type { Database } from '../routes/choose-route.js';
@@ -196,7 +197,7 @@ function selectRoutineSamples(samples: Sample[][]): Sample[] {
   const earlierUploads = samples.filter((list) => list.some(isUpload)).slice(0, -1);
   const isEcho = ({ feedPosition }: Sample) => feedPosition !== undefined;
   const present = samples.flat().filter((sample) => !isUpload(sample) && !isEcho(sample));
-  // A single change is not worth a request, because the checkpoint follows it promptly.
+  // As in PouchDB, the checkpoint promptly follows the diff of a single change.
   const presentNewestFirst = present.length > 1 ? present.reverse() : [];
   return [
     ...earlierUploads.flat(),

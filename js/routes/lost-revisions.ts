@@ -15,8 +15,8 @@ import type { Sample } from './write-tally.js';
 /** Reading a revision downloads its body, and one that is not found is enough. */
 const MAX_CONFIRMING_READS = 10;
 
-/** A selection from more echoes has about this size. */
-const MAX_UNSAMPLED_ECHOES = 64;
+/** This many fit into one request, so a selection would save none. */
+const MAX_UNSAMPLED_ECHOES = 100;
 
 /** `purgedOrLost`: every replica lacks a revision, but the database has had purges. */
 export type Loss = 'none' | 'purgedOrLost' | 'lost';

@@ -14,7 +14,7 @@ import {
   withWrappers,
 } from '../pouchdb/wrappers.js';
 import { isEmptyDatabase, purgeCountOf } from '../protocol/database-info.js';
-import { selectMissing, type DiffFunction } from '../protocol/diff-result.js';
+import { missingInFeedOrder, type DiffFunction } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
 import { hasKnownShards } from '../protocol/shards.js';
@@ -174,8 +174,7 @@ export abstract class BaseDatabase {
     return async (rows, signal) => {
       throwIfAborted(signal);
       const diff = await this.revsDiff(toRevsDiffRequest(rows), signal);
-      const missing = selectMissing(diff, rows, this.isRemote ? 'rows' : 'diff');
-      return { missing, failed: [] };
+      return { missing: missingInFeedOrder(diff, rows), failed: [] };
     };
   }
 

@@ -22,7 +22,7 @@ export class RecentPulls {
   }
 
   /** Ignores a document that the feed has not listed yet, as with the `first` option. */
-  add(revision: RevisionRef): void {
+  addIfListed(revision: RevisionRef): void {
     if (this.#feedPositions.has(revision.id)) this.#revisions.add(revision);
   }
 

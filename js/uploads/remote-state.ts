@@ -95,7 +95,7 @@ export class RemoteState {
   ): Promise<void> {
     const present = revisions.filter((leaf) => !this.recentPulls.has(leaf));
     if (present.length === 0) return;
-    for (const leaf of present) this.recentPulls.add(leaf);
+    for (const leaf of present) this.recentPulls.addIfListed(leaf);
     try {
       const [recordStore, updateSeq] = await Promise.all([
         this.recordStore(),

@@ -5,10 +5,6 @@ import type { RevisionRef } from '../../protocol/types.js';
 import { flatMap } from '../../util/lists.js';
 import type { FetchResult, Undelivered } from './types.js';
 
-export function createResult(lists: Partial<FetchResult>): FetchResult {
-  return { docs: [], undelivered: [], ...lists };
-}
-
 export function mergeResults(results: FetchResult[]): FetchResult {
   return {
     docs: flatMap(results, ({ docs }) => docs),
@@ -23,7 +19,7 @@ export function missingOf({ undelivered }: FetchResult): Undelivered[] {
 export function toResult(
   reads: { revision: RevisionRef; outcome: RevisionOutcome }[],
 ): FetchResult {
-  const result = createResult({});
+  const result: FetchResult = { docs: [], undelivered: [] };
   for (const { revision, outcome } of reads) addOutcome(result, revision, outcome);
   return result;
 }

@@ -50,7 +50,8 @@ export interface Downloader {
 
 /**
  * Replaces the revisions that were edited since the feed listed them. The documents have stubs,
- * and may be in any order. Revisions that are still `missing` were edited again.
+ * and may be in any order. Revisions that are still `missing` were edited again. If nothing
+ * has changed, it may return `read` itself, which saves sorting it.
  */
 export type Refresh = (read: FetchResult) => Promise<FetchResult>;
 

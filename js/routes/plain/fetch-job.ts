@@ -10,7 +10,7 @@ import { awaitLater } from '../../util/async.js';
 import { MIN_LARGE_BYTES, toLackingFiles } from '../download/lacking-files.js';
 import { totalStubBytes } from '../download/stubs.js';
 import { maxBufferBytesOf } from '../download/read-sizer.js';
-import { createResult, mergeResults, missingOf } from '../download/results.js';
+import { mergeResults, missingOf } from '../download/results.js';
 import type { FetcherContext, FetchJob, FetchResult, Refresh } from '../download/types.js';
 
 /** The share of the `maxBufferBytes` option for the attachments of a group of several documents. */
@@ -144,20 +144,17 @@ export class PlainFetchJob implements FetchJob {
   /** An edit and a compaction may remove a revision before its attachments are read. */
   async #completeGroup(group: Group): Promise<FetchResult> {
     const { refresh } = this.#options;
-    let result = await this.#complete(createResult({ docs: group.docs }));
+    let result = await this.#options.complete(group.docs);
     for (let tries = 0; refresh && tries < MAX_REFRESHES; tries++) {
       const missing = missingOf(result);
       if (missing.length === 0) break;
-      const others = result.undelivered.filter((entry) => !missing.includes(entry));
-      const current = await refresh(createResult({ undelivered: missing }));
-      const completed = await this.#complete(current);
-      result = this.#inFeedOrder(mergeResults([{ ...result, undelivered: others }, completed]));
+      const others = result.undelivered.filter(({ reason }) => reason !== 'missing');
+      const current = await refresh({ docs: [], undelivered: missing });
+      const completed = await this.#options.complete(current.docs);
+      const kept = { docs: result.docs, undelivered: [...others, ...current.undelivered] };
+      result = this.#inFeedOrder(mergeResults([kept, completed]));
     }
     group.isComplete = true;
     return result;
-  }
-
-  async #complete(read: FetchResult): Promise<FetchResult> {
-    return mergeResults([{ ...read, docs: [] }, await this.#options.complete(read.docs)]);
   }
 }

@@ -108,7 +108,7 @@ export class PlainDownloader implements Downloader {
     if (source.isRemote)
       throwIfSet(findGeneralFailure(Array.from(errors.values()), docsWithStubs.length));
     const undelivered = await pMap(Array.from(errors), ([doc, error]) =>
-      this.#toFailure(revisionOf(doc), error),
+      this.#toUndelivered(revisionOf(doc), error),
     );
     return { docs: docs.filter((doc) => !errors.has(doc)), undelivered };
   }
@@ -136,7 +136,7 @@ export class PlainDownloader implements Downloader {
     await this.#context.source.info();
   }
 
-  async #toFailure(revision: RevisionRef, error: Error): Promise<Undelivered> {
+  async #toUndelivered(revision: RevisionRef, error: Error): Promise<Undelivered> {
     if (await this.#isMissing(revision)) return { reason: 'missing', revision };
     return { reason: 'failed', revision, error };
   }

@@ -1,7 +1,7 @@
 // Asks the target which revisions it lacks.
 // See https://docs.couchdb.org/en/stable/api/database/misc.html#db-revs-diff
 import { toErrorResult } from '../../protocol/bulk-docs.js';
-import { selectMissing, type DiffFunction } from '../../protocol/diff-result.js';
+import { missingInFeedOrder, type DiffFunction } from '../../protocol/diff-result.js';
 import { createDictionary, toRevsDiffRequest } from '../../protocol/revisions.js';
 import { parseRevsDiff } from '../../protocol/revs-diff.js';
 import type { BulkDocsResult, RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
@@ -31,7 +31,7 @@ export function createServerDiff(target: Server, { stats }: TransferSettings): D
       signal,
     });
     await job.run(Object.entries(toRevsDiffRequest(rows)));
-    return { missing: selectMissing(diff, rows, 'rows'), failed };
+    return { missing: missingInFeedOrder(diff, rows), failed };
   };
 }
 

@@ -207,6 +207,21 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
     });
   }
 
+  test('if its ID is a low number, which a local diff lists first', async (t) => {
+    const docs = Array.from({ length: 500 }, (_, index) => ({ _id: String(500 - index) }));
+    const { couch, database, url } = await setupServer(t, { docs, roundTripMs: 10 });
+    const db = createLocalDb(t, withWasm);
+    await db.put({ _id: 'mine' });
+    const before = () => void database.docs.delete('1');
+    couch.faults.add({ when: CHECKPOINT_WRITE, action: { name: 'restore', before } });
+    await db.replicate.from(url);
+    assert.ok(!database.docs.has('1'));
+
+    await db.replicate.to(url);
+
+    assert.ok(database.docs.has('1'));
+  });
+
   test('by the next push, if one is cancelled while it writes its checkpoint', async (t) => {
     const { couch, url, db, restore, assertRepairedByPush } = await setup(t, withWasm);
     await db.replicate.from(url);
@@ -229,6 +244,7 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
       await db.replicate.from(url);
     }
     await db.replicate.to(url);
+    // The further IDs change the selection.
     assert.equal(listDiffedIds().length, SAMPLE_SIZE + 2);
   });
 

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { selectMissing } from '../../../js/protocol/diff-result.js';
+import { missingInFeedOrder } from '../../../js/protocol/diff-result.js';
 import { RevisionSet } from '../../../js/protocol/revision-set.js';
 
 const winner = { id: 'note', rev: '2-b' };
@@ -32,7 +32,7 @@ test("a server's diff gets the order of the feed, even with numbers as IDs", () 
   const rows = ids.map((id) => ({ id, leaves: [{ id, rev: '1-a' }] }));
   const diff = Object.fromEntries([...ids].sort().map((id) => [id, { missing: ['1-a'] }]));
 
-  const missing = selectMissing(diff, rows, 'rows').list();
+  const missing = missingInFeedOrder(diff, rows).list();
 
   assert.deepEqual(
     missing.map(({ id }) => id),

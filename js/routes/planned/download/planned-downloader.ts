@@ -14,12 +14,12 @@ import { awaitLater, throwIfAborted } from '../../../util/async.js';
 import { restoreAttachments } from '../../download/restore.js';
 import { totalStubBytes } from '../../download/stubs.js';
 import { maxBufferBytesOf } from '../../download/read-sizer.js';
-import { createResult } from '../../download/results.js';
 import type {
   Downloader,
   DownloaderOptions,
   FetcherContext,
   FetchJob,
+  FetchResult,
 } from '../../download/types.js';
 import { BulkAttachmentRequest } from './bulk-attachments.js';
 import { readRevisions } from './read-revisions.js';
@@ -61,7 +61,7 @@ export class PlannedDownloader implements Downloader {
         // The app may have replaced a method since these were prefetched.
         source.assertUsable();
         remainingCount -= downloads.length;
-        const result = createResult({});
+        const result: FetchResult = { docs: [], undelivered: [] };
         for (const download of downloads) download.moveTo(result);
         return result;
       },
