@@ -24,8 +24,9 @@ export function hasKnownShards({ cluster, props }: DatabaseInfo): boolean {
  * Returns the revisions of about 64 documents, among them the newest document of every shard,
  * wherever its range starts. A shard that has lost any of `revisions` has lost one of these too.
  *
- * @param revisions - In the order of the server's feed. That lists each shard in the order of its
- *   writes, but may list one shard after the other, so its last rows would not do.
+ * @param revisions - From one response of the feed, in its order, because a later one may list writes
+ *   from after a restore. A response lists each shard in the order of its writes, but may list one
+ *   shard after the other, so its last rows would not do.
  */
 export function selectNewestOfEachShard<Revision extends RevisionRef>(
   revisions: readonly Revision[],

@@ -168,7 +168,7 @@ export class Attempt implements PushAttempt {
     });
     this.#hasBatchWritten = false;
     const { page, origin } = this.#batch;
-    if (origin === 'feed') this.#observer?.afterRead(page.changes);
+    if (origin === 'feed') this.#observer?.afterRead(page);
     if (this.#isInitialFeed(this.#batch)) this.#pullRecorder?.addPage(page);
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
     if (origin === 'feed') progress.startBatch(page.changes, await this.#countChangesAfter(page));
@@ -214,7 +214,7 @@ export class Attempt implements PushAttempt {
     const { changes } = batch.page;
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
-    if (this.#isInitialFeed(batch)) this.#pullRecorder?.addDownloads(diff.missing);
+    if (this.#isInitialFeed(batch)) this.#pullRecorder?.addDownloads(diff.missing, batch.page);
     stats.progress.recordDiff(changes, diff.missing, diff.failed);
     if (!diff.missing.isEmpty && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();

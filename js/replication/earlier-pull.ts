@@ -9,7 +9,6 @@
 // shard that has lost any pulled revision has lost that one too.
 import type { Database } from '../routes/choose-route.js';
 import { RestartRequiredError } from '../errors.js';
-import { purgeCountOf } from '../protocol/database-info.js';
 import {
   parseRevisionKey,
   revisionKey,
@@ -17,13 +16,16 @@ import {
   toRevsDiffRequest,
 } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import { hasKnownShards, selectNewestOfEachShard } from '../protocol/shards.js';
+import { selectNewestOfEachShard } from '../protocol/shards.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { isArray } from '../util/guards.js';
-import { covers, type PullMemory } from './pull-memory.js';
+import { covers, RESPONSE_START, type PullMemory } from './pull-memory.js';
 
 /** Comparing fewer revisions costs no more than the checks do. */
 const MIN_REVISIONS = 200;
+
+/** The sample is one request. With a larger one, the push compares everything. */
+const MAX_SAMPLE_SIZE = 1_000;
 
 export class EarlierPull {
   readonly #remote: Database;
@@ -38,8 +40,8 @@ export class EarlierPull {
     const keys = isArray(parsed) && parsed.length >= MIN_REVISIONS ? parsed.map(String) : [];
     this.#remote = remote;
     this.#memory = { ...memory, keys: '' };
-    this.#keys = new Set(keys);
-    this.#newest = selectNewestOfEachShard(keys.map(parseRevisionKey));
+    this.#newest = splitByResponse(keys).flatMap(selectNewestOfEachShard);
+    this.#keys = new Set(this.#newest.length <= MAX_SAMPLE_SIZE ? keys : []);
   }
 
   /** Whether all leaves of a local change were pulled. If so, the caller is taken to skip it. */
@@ -58,9 +60,7 @@ export class EarlierPull {
     if (this.#keys.size === 0) return true;
     const isValid = await this.#hasCheckpointAnd(async () => {
       const info = await this.#remote.optionalInfo();
-      if (!info || !hasKnownShards(info)) return false;
-      // PouchDB would upload a purged revision again.
-      if (purgeCountOf(info) > 0) return false;
+      if (!info || !this.#remote.canSample) return false;
       return seqNumber(info.update_seq) >= this.#memory.updateSeq;
     });
     if (!isValid) this.end();
@@ -105,4 +105,13 @@ export class EarlierPull {
       return false;
     }
   }
+}
+
+function splitByResponse(keys: string[]): RevisionRef[][] {
+  const responses: RevisionRef[][] = [[]];
+  for (const key of keys) {
+    if (key === RESPONSE_START) responses.push([]);
+    else responses[responses.length - 1]?.push(parseRevisionKey(key));
+  }
+  return responses;
 }

@@ -18,6 +18,9 @@ const MAX_CHARACTERS = 10_000_000;
 /** A process may pull into any number of databases, and never push. */
 const MAX_MEMORIES = 50;
 
+/** Precedes the keys from each response of the feed. */
+export const RESPONSE_START = '';
+
 /** What the pulls with one replication ID have seen since the last push. */
 export interface PullMemory {
   checkpointId: string;
@@ -61,6 +64,7 @@ export class PullRecorder {
   #initialFailureCount: number | undefined;
   /** The keys that no checkpoint covers yet, in the format of {@link PullMemory.keys}. */
   #keys = '';
+  #responseId: symbol | undefined;
   #characterCount = 0;
   #checkpointSeq = 0;
   #updateSeq = 0;
@@ -81,9 +85,15 @@ export class PullRecorder {
    * Adds the revisions that the local database lacks. The others may still be pending uploads, which
    * only the diff of a push confirms.
    */
-  addDownloads(missing: RevisionSet): void {
+  addDownloads(missing: RevisionSet, { responseIds }: ChangesPage): void {
     if (this.#characterCount > MAX_CHARACTERS) return;
-    const keys = missing.list().map(revisionKey);
+    const keys: string[] = [];
+    for (const revision of missing.list()) {
+      const responseId = responseIds?.get(revision.id) ?? Symbol();
+      if (responseId !== this.#responseId) keys.push(RESPONSE_START);
+      this.#responseId = responseId;
+      keys.push(revisionKey(revision));
+    }
     if (keys.length === 0) return;
     const text = `,${JSON.stringify(keys).slice(1, -1)}`;
     this.#characterCount += text.length;

@@ -11,17 +11,14 @@
 //
 // For such a backup of the source, see feed-guard.ts.
 import type { Database } from '../routes/choose-route.js';
-import {
-  findLoss,
-  selectEchoSample,
-  type Loss,
-  type LossOptions,
-} from '../routes/lost-revisions.js';
+import { findLoss, type Loss, type LossOptions } from '../routes/lost-revisions.js';
 import type { Sample } from '../routes/write-tally.js';
 import { RestartRequiredError } from '../errors.js';
 import { isThrottled, mayBeOutage } from '../http/retry-policy.js';
 import { withRetries } from '../http/retry.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
+import { groupById } from '../protocol/leaves.js';
+import { selectNewestOfEachShard } from '../protocol/shards.js';
 import { awaitLater } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';
 import type { CheckpointLog } from './checkpoint-log.js';
@@ -122,15 +119,19 @@ export class RestoreDetector {
 
   async #checkSamples(samples: Sample[][], signal: AbortSignal): Promise<void> {
     const failureCount = this.#failureCount;
-    const interrupted = samples
+    const wasInterrupted = ({ failuresBeforeUpload = 0 }: Sample) =>
+      failuresBeforeUpload < failureCount;
+    // Echoes are already skipped before the server has described its database.
+    const wasWronglySkipped = (sample: Sample) => isEcho(sample) && !this.#target.canSample;
+    const inDoubt = samples
       .flat()
-      .filter(({ failuresBeforeUpload = 0 }) => failuresBeforeUpload < failureCount);
-    if (interrupted.length > 0) await this.#checkAfterFailure(interrupted, signal);
+      .filter((sample) => wasInterrupted(sample) || wasWronglySkipped(sample));
+    if (inDoubt.length > 0) await this.#checkAll(inDoubt, signal);
     else await this.#checkRoutinely(selectRoutineSamples(samples), signal);
   }
 
-  /** After a failure, PouchDB uploads again what no checkpoint covers, even if it was purged. */
-  async #checkAfterFailure(samples: Sample[], signal: AbortSignal): Promise<void> {
+  /** PouchDB would compare these revisions, and upload even one that was purged. */
+  async #checkAll(samples: Sample[], signal: AbortSignal): Promise<void> {
     const loss = await findFirstLoss(this.#target, samples, { isSuspected: true }, signal);
     if (loss !== 'none') throw new RollbackError(this.#target, { isConfirmed: loss === 'lost' });
   }
@@ -195,7 +196,6 @@ async function findFirstLoss(
 function selectRoutineSamples(samples: Sample[][]): Sample[] {
   const isUpload = ({ failuresBeforeUpload }: Sample) => failuresBeforeUpload !== undefined;
   const earlierUploads = samples.filter((list) => list.some(isUpload)).slice(0, -1);
-  const isEcho = ({ feedPosition }: Sample) => feedPosition !== undefined;
   const present = samples.flat().filter((sample) => !isUpload(sample) && !isEcho(sample));
   // As in PouchDB, the checkpoint promptly follows the diff of a single change.
   const presentNewestFirst = present.length > 1 ? present.reverse() : [];
@@ -204,4 +204,17 @@ function selectRoutineSamples(samples: Sample[][]): Sample[] {
     ...selectEchoSample(samples.flat().filter(isEcho)),
     ...presentNewestFirst.filter((_, index) => index % SAMPLE_INTERVAL === 0),
   ];
+}
+
+/** Selects pulled revisions, so that a restore which loses any of `echoes` loses a selected one. */
+function selectEchoSample(echoes: Sample[]): Sample[] {
+  if (echoes.length <= SAMPLES_PER_REQUEST) return echoes;
+  const positionOf = ({ feedPosition }: Sample) => feedPosition?.rowNumber ?? 0;
+  const inFeedOrder = [...echoes].sort((a, b) => positionOf(a) - positionOf(b));
+  const responses = groupById(inFeedOrder, ({ feedPosition }) => feedPosition?.responseId);
+  return Array.from(responses.values()).flatMap(selectNewestOfEachShard);
+}
+
+function isEcho({ feedPosition }: Sample): boolean {
+  return feedPosition !== undefined;
 }

@@ -6,17 +6,12 @@
 import { matchByDocument, isBulkGetResult } from '../protocol/bulk-get.js';
 import { purgeCountOf } from '../protocol/database-info.js';
 import { toDocLeaves, toRevsDiffRequest } from '../protocol/revisions.js';
-import { selectNewestOfEachShard } from '../protocol/shards.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { isArrayOf } from '../util/guards.js';
 import type { Database } from './choose-route.js';
-import type { Sample } from './write-tally.js';
 
 /** Reading a revision downloads its body, and one that is not found is enough. */
 const MAX_CONFIRMING_READS = 10;
-
-/** This many fit into one request, so a selection would save none. */
-const MAX_UNSAMPLED_ECHOES = 100;
 
 /** `purgedOrLost`: every replica lacks a revision, but the database has had purges. */
 export type Loss = 'none' | 'purgedOrLost' | 'lost';
@@ -27,14 +22,6 @@ export interface LossOptions {
    * replication explain a missing revision. Otherwise, any purge does.
    */
   isSuspected: boolean;
-}
-
-/** Selects pulled revisions, so that a restore which loses any of `echoes` loses a selected one. */
-export function selectEchoSample(echoes: Sample[]): Sample[] {
-  if (echoes.length <= MAX_UNSAMPLED_ECHOES) return echoes;
-  const positionOf = ({ feedPosition = 0 }: Sample) => feedPosition;
-  const inFeedOrder = [...echoes].sort((a, b) => positionOf(a) - positionOf(b));
-  return selectNewestOfEachShard(inFeedOrder);
 }
 
 /**

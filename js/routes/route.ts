@@ -45,7 +45,7 @@ export abstract class BaseDatabase {
   abstract readonly quorumMissCount: number;
   #initialPurgeCount: number | undefined;
   #latestPurgeCount: number | undefined;
-  #hasKnownShards = true;
+  #canSample = true;
 
   constructor(pouch: PouchInstance, log: Log) {
     this.pouch = pouch;
@@ -127,13 +127,16 @@ export abstract class BaseDatabase {
     return this.#initialPurgeCount ?? Infinity;
   }
 
-  /** False once {@link info} has shown that a sample cannot cover every shard. */
-  get hasKnownShards(): boolean {
-    return this.#hasKnownShards;
+  /**
+   * Whether a sample of the pulled revisions reveals a restore. False once {@link info} has shown
+   * that it may miss a shard, or that a missing revision may have been purged.
+   */
+  get canSample(): boolean {
+    return this.#canSample;
   }
 
   protected recordInfo(info: DatabaseInfo): void {
-    this.#hasKnownShards = hasKnownShards(info);
+    this.#canSample = hasKnownShards(info) && purgeCountOf(info) === 0;
     this.#latestPurgeCount = purgeCountOf(info);
     this.#initialPurgeCount ??= this.#latestPurgeCount;
   }

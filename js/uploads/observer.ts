@@ -7,6 +7,7 @@ import type { PullObserver } from '../pipeline/priority-docs.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { Change, Doc, DocLeaves, Seq } from '../protocol/types.js';
+import type { ChangesPage } from '../routes/feed/types.js';
 import type { Sample } from '../routes/write-tally.js';
 import { PushTracker } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';
@@ -37,8 +38,8 @@ export class UploadObserver implements PullObserver {
   }
 
   /** Call this with each page of the source's feed, but not with retries. */
-  afterRead(changes: Change[]): void {
-    if (!this.#push) this.#remoteState.recentPulls.addRows(changes);
+  afterRead(page: ChangesPage): void {
+    if (!this.#push) this.#remoteState.recentPulls.addPage(page);
   }
 
   /** See {@link PushTracker.takeEchoes}. */

@@ -1,6 +1,6 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
-import { confirmLoss, selectEchoSample } from '../routes/lost-revisions.js';
+import { confirmLoss } from '../routes/lost-revisions.js';
 import { isDenial } from '../errors.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
@@ -21,8 +21,8 @@ import { scopeOf } from './scope.js';
 /** With more chunks of hashes than this, asking the server is cheaper than reading them. */
 const MAX_CHUNKS_PER_EDIT = 1;
 
-/** Bounds the memory while an upload keeps the pass from advancing. */
-const MAX_ECHOES = 4_000;
+/** Bounds the memory while an upload keeps the pass from advancing. Further ones are compared. */
+const MAX_ECHOES = 20_000;
 
 /** Returns the leaves that a diff did not find on the target, or could not compare. */
 export function unconfirmedLeaves(
@@ -88,8 +88,7 @@ export class PushTracker implements UploadHints {
   skipsEcho(change: Change): boolean {
     const { recentPulls, remote } = this.#remoteState;
     const feedPosition = recentPulls.findFeedPosition(change);
-    if (feedPosition === undefined || !remote.hasKnownShards) return false;
-    if (this.#echoes.length > MAX_ECHOES) this.#echoes = selectEchoSample(this.#echoes);
+    if (!feedPosition || !remote.canSample || this.#echoes.length >= MAX_ECHOES) return false;
     for (const { id, rev } of change.leaves) this.#echoes.push({ id, rev, feedPosition });
     return true;
   }

@@ -2,6 +2,8 @@
 // "echoes", which the push need not compare.
 import { RevisionSet } from '../protocol/revision-set.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
+import type { ChangesPage } from '../routes/feed/types.js';
+import type { FeedPosition } from '../routes/write-tally.js';
 
 /** If more are pulled before the push reads their changes, it compares them. */
 const MAX_REVISIONS = 20_000;
@@ -9,15 +11,16 @@ const MAX_REVISIONS = 20_000;
 export class RecentPulls {
   readonly #revisions = new RevisionSet();
   /** By ID. The local feed has another order, because attachments and retries delay a write. */
-  readonly #feedPositions = new Map<string, number>();
+  readonly #feedPositions = new Map<string, FeedPosition>();
   #rowCount = 0;
 
   /** Call this with each page of the server's feed, before its documents are written. */
-  addRows(rows: DocLeaves[]): void {
+  addPage({ changes, responseIds }: ChangesPage): void {
     if (Math.max(this.#revisions.size, this.#feedPositions.size) > MAX_REVISIONS) this.clear();
-    for (const { id } of rows) {
+    for (const { id } of changes) {
       this.#rowCount += 1;
-      this.#feedPositions.set(id, this.#rowCount);
+      const responseId = responseIds?.get(id) ?? Symbol();
+      this.#feedPositions.set(id, { responseId, rowNumber: this.#rowCount });
     }
   }
 
@@ -31,7 +34,7 @@ export class RecentPulls {
   }
 
   /** Returns the position in the server's feed, if all leaves of a local change were pulled. */
-  findFeedPosition({ id, leaves }: DocLeaves): number | undefined {
+  findFeedPosition({ id, leaves }: DocLeaves): FeedPosition | undefined {
     return leaves.every((leaf) => this.has(leaf)) ? this.#feedPositions.get(id) : undefined;
   }
 

@@ -34,6 +34,8 @@ export interface QueriedPage {
   rowCount: number;
   /** The sequence after which the next page starts. */
   lastSeq: Seq;
+  /** See `FeedPage`. */
+  responseIds: Map<string, symbol>;
 }
 
 export class PageQuery {
@@ -51,7 +53,7 @@ export class PageQuery {
   /** Reads `maxRows` rows, or fewer at the end of the feed. */
   async read(since: Seq, maxRows: number): Promise<QueriedPage> {
     const { changesOptions, maxQueryRows, filter, query } = this.#options;
-    const page: QueriedPage = { changes: [], rowCount: 0, lastSeq: since };
+    const page: QueriedPage = { changes: [], rowCount: 0, lastSeq: since, responseIds: new Map() };
     while (page.rowCount < maxRows) {
       const fittingRows = this.#sizer?.fittingCount ?? Infinity;
       const limit = Math.min(maxRows - page.rowCount, maxQueryRows, fittingRows);
@@ -62,7 +64,11 @@ export class PageQuery {
         emitted = results,
       } = await query({ ...changesOptions, ...range });
       this.#sizer?.record(emitted.length, totalJsonLength(emitted));
-      for (const change of emitted.filter(filter)) page.changes.push(change);
+      const responseId = Symbol();
+      for (const change of emitted.filter(filter)) {
+        page.changes.push(change);
+        page.responseIds.set(change.id, responseId);
+      }
       page.rowCount += results.length;
 
       // The `last_seq` of a filtered query may lie after matching rows that were not returned.

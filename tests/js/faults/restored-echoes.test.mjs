@@ -22,10 +22,12 @@ async function setup(t, PouchDB, noteCount) {
   database.feedOrder = [];
   const newestOfFirstShard = notes.findLast(({ _id }) => database.shardOf(_id) === 0) ?? notes[0];
 
-  async function assertRepaired(lostId, options = {}) {
+  async function assertRepaired(lostId, options = {}, laterNotes = []) {
     let wasLost = false;
     const action = faults.mapJson((body) => {
-      if (body.results.some(({ id }) => id === lostId)) wasLost ||= database.docs.delete(lostId);
+      if (wasLost || !body.results.some(({ id }) => id === lostId)) return body;
+      wasLost = database.docs.delete(lostId);
+      database.bulkDocs(laterNotes);
       return body;
     });
     couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action });
@@ -37,11 +39,27 @@ async function setup(t, PouchDB, noteCount) {
     assert.ok(database.docs.has(lostId));
   }
 
-  return { couch, notes, newestId: newestOfFirstShard._id, assertRepaired };
+  return { couch, database, db, url, notes, newestId: newestOfFirstShard._id, assertRepaired };
 }
 
 for (const [variant, PouchDB] of Object.entries(getPouchVariants(9))) {
   describe(variant, { timeout: 60_000 }, () => {
+    test('repairs a note that many later writes follow', async (t) => {
+      const { newestId, assertRepaired } = await setup(t, PouchDB, 420);
+      await assertRepaired(newestId, { batch_size: 50 }, makeDocs(400, 5_000));
+    });
+
+    for (const isReopened of [false, true]) {
+      test(`repairs a note despite an earlier purge, reopened: ${isReopened}`, async (t) => {
+        const { couch, database, db, url, assertRepaired } = await setup(t, PouchDB, 10);
+        const action = faults.mapJson((info) => ({ ...info, purge_seq: 1 }));
+        couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action });
+        if (isReopened) await db.sync(url).then(() => db.sync(url));
+        database.put({ _id: 'new' });
+        await assertRepaired('new');
+      });
+    }
+
     for (const noteCount of [1, 10, 420]) {
       test(`repairs the newest note of a shard after a pull of ${noteCount}`, async (t) => {
         const { newestId, assertRepaired } = await setup(t, PouchDB, noteCount);

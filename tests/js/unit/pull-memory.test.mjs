@@ -14,9 +14,12 @@ function pull(pairKey, pageCount, rowCount = 10_000) {
     id: `note:${String(index).padStart(36, '0')}`,
     rev: `1-${'0'.repeat(32)}`,
   }));
+  const responseId = Symbol();
+  const responseIds = new Map(revisions.map(({ id }) => [id, responseId]));
   for (let lastSeq = 1; lastSeq <= pageCount; lastSeq++) {
-    recorder.addPage({ changes: [], lastSeq, pending: 0, isEnd: false });
-    recorder.addDownloads(new RevisionSet(revisions));
+    const page = { changes: [], lastSeq, pending: 0, isEnd: false, responseIds };
+    recorder.addPage(page);
+    recorder.addDownloads(new RevisionSet(revisions), page);
     const onWritten = recorder.prepareWrite(log, log.lastKnown);
     log.lastKnown = { session_id: 'session', last_seq: lastSeq };
     onWritten();
