@@ -1,6 +1,6 @@
 // How CouchDB assigns documents to shards. Each shard stores one range of the CRC-32 values of
 // the IDs (`mem3_hash` and `mem3_util:create_partition_map`), and has a sequence of its own.
-import { encodeUtf8 } from '../platform/binary.js';
+import crc32 from 'crc-32/crc32.js';
 import type { DatabaseInfo, RevisionRef } from './types.js';
 
 const HASH_COUNT = 2 ** 32;
@@ -10,9 +10,6 @@ const MAX_SHARD_COUNT = 16;
 
 /** Splitting a shard halves its range. */
 const MIN_SHARD_WIDTH = HASH_COUNT / MAX_SHARD_COUNT / 2;
-
-/** That of IEEE 802.3, with its bits reversed. */
-const CRC_POLYNOMIAL = 0xedb88320;
 
 /** Whether {@link selectNewestOfEachShard} applies to a database. It does without shards too. */
 export function hasKnownShards({ cluster, props }: DatabaseInfo): boolean {
@@ -51,12 +48,7 @@ export function selectNewestOfEachShard<Revision extends RevisionRef>(
   return revisions.filter(({ id }) => selectedIds.has(id));
 }
 
-/** Returns the CRC-32 of a document ID. */
+/** Returns the unsigned CRC-32 of a document ID in UTF-8. */
 export function shardHashOf(id: string): number {
-  let crc = ~0;
-  encodeUtf8(id).forEach((byte) => {
-    crc ^= byte;
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? CRC_POLYNOMIAL : 0);
-  });
-  return ~crc >>> 0;
+  return crc32.str(id) >>> 0;
 }
