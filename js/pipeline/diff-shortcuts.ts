@@ -1,7 +1,7 @@
 // Skips the request for a diff if its result is almost certain. A wrong guess only costs time: the
 // target is sent revisions that it already has, and ignores them.
 //
-// Pulled revisions are not sent at all. For those, each checkpoint checks that there was no restore.
+// The comparison of pulled revisions is only postponed. See replication/echoes.ts.
 import { messageOf } from '../errors.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
@@ -16,8 +16,6 @@ const MAX_SMALL_BATCH_CHANGES = 50;
 
 /** Hints about which revisions the server has, based on the records of earlier transfers. */
 export interface UploadHints {
-  /** Whether the pull of the same `sync` has just fetched this change. If so, the caller skips it. */
-  skipsEcho(change: Change): boolean;
   /** Whether the server most likely has none of these revisions. */
   areNewEdits(changes: Change[]): Promise<boolean>;
 }
@@ -36,8 +34,8 @@ export interface DiffHints {
   failuresToPass?: Map<string, unknown>;
   /** Only for a push to a server. */
   uploads?: UploadHints;
-  /** See `EarlierPull`. */
-  earlierPull?: { skips(change: Change): boolean };
+  /** See `Echoes`. */
+  echoes?: { postpone(change: Change): boolean };
   /** The revisions that the `first` option has already written. */
   priorityRevisions?: Promise<RevisionSet>;
 }
@@ -58,7 +56,8 @@ export class DiffShortcuts {
 
   /** Call this at the end of the feed, when the two databases have been compared up to there. */
   markCaughtUp(): void {
-    this.#hints = { uploads: this.#hints.uploads, hasRunBefore: true };
+    const { uploads, echoes } = this.#hints;
+    this.#hints = { uploads, echoes, hasRunBefore: true };
   }
 
   /** Call this if revisions up to a local sequence may have been sent before their own changes. */
@@ -68,9 +67,9 @@ export class DiffShortcuts {
 
   /** Removes the changes that this `sync` or an earlier call has pulled from the target. */
   withoutPulled(changes: Change[]): Change[] {
-    const { uploads, earlierPull, isRetry } = this.#hints;
-    if (!uploads || isRetry || !this.#context.target.canSkipDiff) return changes;
-    return changes.filter((change) => !earlierPull?.skips(change) && !uploads.skipsEcho(change));
+    const { echoes, isRetry } = this.#hints;
+    if (!echoes || isRetry || !this.#context.target.canSkipDiff) return changes;
+    return changes.filter((change) => !echoes.postpone(change));
   }
 
   /** Returns the first of the changes that {@link diffUnlessFailing} would not compare. */

@@ -32,7 +32,6 @@ export function parseDatabaseInfo(body: unknown): DatabaseInfo {
       q: getNumber(getProperty(body, 'cluster'), 'q'),
       n: getNumber(getProperty(body, 'cluster'), 'n'),
     },
-    props: { partitioned: getProperty(getProperty(body, 'props'), 'partitioned') === true },
   };
 }
 

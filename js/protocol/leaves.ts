@@ -10,9 +10,9 @@ export interface WaitingLeaf {
   isDeleted?: boolean;
 }
 
-/** Groups items by an ID, in the order in which each ID first appears. */
-export function groupById<Item, Id>(items: Item[], idOf: (item: Item) => Id): Map<Id, Item[]> {
-  const groups = new Map<Id, Item[]>();
+/** Groups items by their document, in the order in which each document first appears. */
+export function groupById<Item>(items: Item[], idOf: (item: Item) => string): Map<string, Item[]> {
+  const groups = new Map<string, Item[]>();
   for (const item of items) {
     const group = groups.get(idOf(item));
     if (group) group.push(item);

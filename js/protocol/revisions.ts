@@ -18,13 +18,6 @@ export function revisionKey({ id, rev }: RevisionRef): string {
   return `${id.length} ${id}${rev}`;
 }
 
-/** The inverse of {@link revisionKey}. */
-export function parseRevisionKey(key: string): RevisionRef {
-  const idStart = key.indexOf(' ') + 1;
-  const revStart = idStart + parseInt(key, 10);
-  return { id: key.slice(idStart, revStart), rev: key.slice(revStart) };
-}
-
 export function revisionOf(doc: Doc): RevisionRef {
   return { id: doc._id, rev: doc._rev };
 }

@@ -143,6 +143,4 @@ export interface DatabaseInfo {
   sizes?: { external?: number };
   /** `q` shards with `n` replicas each. Only CouchDB 2 and later report these. */
   cluster?: { q?: number; n?: number };
-  /** In a partitioned database, the part of an ID before its colon selects the shard. */
-  props?: { partitioned?: boolean };
 }

@@ -35,9 +35,16 @@ import { Attempt, type AttemptCallbacks } from './attempt.js';
 import type { CatchUpWait } from './catch-up-lock.js';
 import { Checkpointer, waitForFinalCheckpoint, type StartingPoint } from './checkpointer.js';
 import type { Direction } from './direction.js';
-import { EarlierPull } from './earlier-pull.js';
+import { Echoes } from './echoes.js';
 import { UnconfirmedFeedError, type FeedGuard } from './feed-guard.js';
-import { pairKeyOf, PullRecorder, takeMemory } from './pull-memory.js';
+import {
+  createPullRecorder,
+  hasPullCheckpoint,
+  pairKeyOf,
+  takeMemory,
+  type PullMemory,
+  type PullRecorder,
+} from './pull-memory.js';
 
 /** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
 const MAX_GUESS_WAIT_MS = 300;
@@ -74,6 +81,7 @@ interface RunningPipeline {
   start: PipelineStart;
   pipeline: Pipeline;
   observer: UploadObserver | undefined;
+  echoes: Echoes | undefined;
   controller: AbortController;
   /** Set if its first request was the login. */
   login: FeedLogin | undefined;
@@ -95,8 +103,8 @@ export class AttemptStartup {
   #replicationId: string | undefined;
   /** Set if another tab was catching up when the attempt started. */
   #catchUpWait: CatchUpWait | undefined;
-  #pullRecorder: PullRecorder | undefined;
-  #earlierPull: EarlierPull | undefined;
+  /** Only for a push. */
+  #pullMemory: PullMemory | undefined;
 
   constructor(options: StartupOptions) {
     this.#options = options;
@@ -119,15 +127,15 @@ export class AttemptStartup {
     const finding = this.#findStart(replicationId, actualId);
     // The plain route sends one request at a time.
     if (!remoteState?.remote.server) await finding;
-    const validation = this.#earlierPull?.validate() ?? true;
-    const [{ checkpointer, startingPoint }, areSkipsValid] = await Promise.all([
+    const validation = this.#validatePullMemory();
+    const [{ checkpointer, startingPoint }, isMemoryValid] = await Promise.all([
       finding,
       validation,
     ]);
     this.#checkpointer = checkpointer;
     const isTargetEmpty = await this.#isTargetEmpty();
     const wasServerBehind = await this.#handleServerBehind(startingPoint);
-    const confirmed = areSkipsValid ? this.#confirmGuess(guess, startingPoint) : undefined;
+    const confirmed = isMemoryValid ? this.#confirmGuess(guess, startingPoint) : undefined;
     // If a known server has lost its checkpoint, the database may be gone too.
     if (guess?.knownServer && !confirmed?.start.hasRunBefore) await this.#ensureDatabasesExist();
     if (!wasServerBehind) await this.#checkUploadRecords(startingPoint);
@@ -140,7 +148,7 @@ export class AttemptStartup {
       confirmed ??
       this.#replacePipeline({ since: resumeSeq ?? since, isTargetEmpty, hasRunBefore });
     this.#running = running;
-    return this.#createAttempt(running, checkpointer, since);
+    return this.#createAttempt(running, checkpointer, replicationId, since);
   }
 
   /** Once the signal has aborted, waits until the attempt's last checkpoint is written. */
@@ -152,29 +160,46 @@ export class AttemptStartup {
   async #prepareLocally(): Promise<Guess | undefined> {
     const { catchUpLock, name } = this.#direction;
     if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
-    const [guess] = await Promise.all([this.#guessStart(), this.#openPullMemory()]);
+    const [guess] = await Promise.all([this.#guessStart(), this.#takePullMemory()]);
     return guess;
   }
 
-  /** Lets a pull remember its revisions, and a push skip those of an earlier pull. */
-  async #openPullMemory(): Promise<void> {
-    const { context, remoteState, isPush } = this.#direction;
-    const { checkpoint = true, doc_ids: docIds } = context.options;
-    if (!remoteState?.remote.canSkipDiff) return;
-    const { local, remote } = remoteState;
-    // The app's own methods may make up rows, or keep the checkpoints elsewhere.
-    if (!remote.isUnmodified('changes') || !remote.isUnmodified('get')) return;
-    const pairKey = await pairKeyOf(local, remote);
-    throwIfAborted(this.#options.signal);
+  // Pulled revisions
 
-    if (isPush) {
-      // A push of a few IDs leaves the memory to the regular one.
-      const memory = docIds ? undefined : takeMemory(pairKey);
-      if (memory && checkpoint === true && !this.#options.isRetry)
-        this.#earlierPull = new EarlierPull(remote, memory);
-    } else if (checkpoint === true || checkpoint === 'source') {
-      this.#pullRecorder = new PullRecorder(remote, pairKey);
-    }
+  async #takePullMemory(): Promise<void> {
+    const { context, remoteState, isPush } = this.#direction;
+    // A push of a few IDs leaves the memory to the regular one.
+    if (!remoteState || !isPush || context.options.doc_ids) return;
+    const pairKey = await pairKeyOf(remoteState);
+    throwIfAborted(this.#options.signal);
+    const memory = takeMemory(pairKey);
+    if (!this.#options.isRetry) this.#pullMemory = memory;
+  }
+
+  /** Returns false if the memory was discarded. Never rejects. */
+  async #validatePullMemory(): Promise<boolean> {
+    const { remoteState } = this.#direction;
+    if (!remoteState || !this.#pullMemory) return true;
+    if (await hasPullCheckpoint(remoteState, this.#pullMemory)) return true;
+    this.#pullMemory = undefined;
+    return false;
+  }
+
+  /** Echoes are looked up before a local checkpoint. A push without one compares them at once. */
+  #createEchoes(signal: AbortSignal): Echoes | undefined {
+    const { context, stages, remoteState, isPush } = this.#direction;
+    const { checkpoint } = context.options;
+    if (!remoteState || !isPush || checkpoint === false || checkpoint === 'target')
+      return undefined;
+    const { recentPulls } = remoteState;
+    const earlierPulls = this.#pullMemory?.revisions;
+    return new Echoes({ context, diff: stages.diff, recentPulls, earlierPulls, signal });
+  }
+
+  async #createPullRecorder(replicationId: string): Promise<PullRecorder | undefined> {
+    const { remoteState, isPush } = this.#direction;
+    if (!remoteState || isPush) return undefined;
+    return createPullRecorder(await pairKeyOf(remoteState), replicationId);
   }
 
   // Guessing the starting point
@@ -401,8 +426,7 @@ export class AttemptStartup {
       restoreDetector,
       feedGuard: this.#feedGuard,
       ownCheckpoint,
-      pullRecorder: this.#pullRecorder,
-      earlierPull: this.#earlierPull,
+      getEchoes: () => this.#running?.echoes,
       prepareQuorumCheck: () => this.#running?.observer?.prepareQuorumCheck(),
       onError: (error) => this.#onCheckpointError(error),
       log,
@@ -489,6 +513,7 @@ export class AttemptStartup {
       this.#direction.emitFirst([]);
     }
     const controller = createChildController(this.#options.signal);
+    const echoes = this.#createEchoes(controller.signal);
     this.#feedGuard.startAt(since);
     const pipeline = new Pipeline({
       context,
@@ -501,7 +526,7 @@ export class AttemptStartup {
         isRetry: this.#options.isRetry,
         failuresToPass: this.#failuresToPass,
         uploads: observer?.hints,
-        earlierPull: this.#earlierPull,
+        echoes,
         priorityRevisions: this.#priorityRevisions,
       },
       defersFiles: context.pluginOptions.filesLast,
@@ -514,7 +539,7 @@ export class AttemptStartup {
       onPrefetch: login && (() => this.#direction.hooks.letOtherDirectionStart()),
       signal: controller.signal,
     });
-    return { start, pipeline, observer, controller, login };
+    return { start, pipeline, observer, echoes, controller, login };
   }
 
   /** The server may have been restored while the feed was interrupted. */
@@ -570,6 +595,7 @@ export class AttemptStartup {
   async #createAttempt(
     { pipeline, observer }: RunningPipeline,
     checkpointer: Checkpointer,
+    replicationId: string,
     since: Seq,
   ): Promise<Attempt> {
     const { direction, signal } = this.#options;
@@ -582,7 +608,7 @@ export class AttemptStartup {
       pipeline,
       checkpointer,
       feedGuard: this.#feedGuard,
-      pullRecorder: this.#pullRecorder,
+      rememberPull: await this.#createPullRecorder(replicationId),
       observer,
       callbacks: this.#options,
       signal,

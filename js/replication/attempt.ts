@@ -46,7 +46,7 @@ export interface AttemptParts {
   pipeline: Pipeline;
   checkpointer: Checkpointer;
   feedGuard: FeedGuard;
-  pullRecorder: PullRecorder | undefined;
+  rememberPull: PullRecorder | undefined;
   /** `undefined` unless exactly one of the databases is remote. */
   observer: UploadObserver | undefined;
   callbacks: AttemptCallbacks;
@@ -61,7 +61,7 @@ export class Attempt implements PushAttempt {
   readonly #pipeline: Pipeline;
   readonly #checkpointer: Checkpointer;
   readonly #feedGuard: FeedGuard;
-  readonly #pullRecorder: PullRecorder | undefined;
+  readonly #rememberPull: PullRecorder | undefined;
   readonly #callbacks: AttemptCallbacks;
   readonly #signal: AbortSignal;
   #batch: Batch | undefined;
@@ -76,7 +76,7 @@ export class Attempt implements PushAttempt {
     this.#pipeline = parts.pipeline;
     this.#checkpointer = parts.checkpointer;
     this.#feedGuard = parts.feedGuard;
-    this.#pullRecorder = parts.pullRecorder;
+    this.#rememberPull = parts.rememberPull;
     this.#callbacks = parts.callbacks;
     this.#signal = parts.signal;
   }
@@ -169,7 +169,6 @@ export class Attempt implements PushAttempt {
     this.#hasBatchWritten = false;
     const { page, origin } = this.#batch;
     if (origin === 'feed') this.#observer?.afterRead(page);
-    if (this.#isInitialFeed(this.#batch)) this.#pullRecorder?.addPage(page);
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
     if (origin === 'feed') progress.startBatch(page.changes, await this.#countChangesAfter(page));
     return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
@@ -214,7 +213,8 @@ export class Attempt implements PushAttempt {
     const { changes } = batch.page;
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
-    if (this.#isInitialFeed(batch)) this.#pullRecorder?.addDownloads(diff.missing, batch.page);
+    if (this.#observer && this.#isInitialFeed(batch))
+      this.#rememberPull?.(diff.missing.list(), this.#observer.page);
     stats.progress.recordDiff(changes, diff.missing, diff.failed);
     if (!diff.missing.isEmpty && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();
@@ -347,7 +347,6 @@ export class Attempt implements PushAttempt {
     const { retryQueue } = this.#direction.stages;
     if (retryQueue.shouldRepeatDenied)
       throw new RestartRequiredError('Documents were denied before an earlier one had arrived');
-    this.#checkpointer.addSamples(this.#observer?.takeEchoes() ?? []);
     const isBlocked = this.#isCheckpointBlocked;
     const stableSeq = await source.stableSeq(seq);
     const hasBecomeStable = this.#direction.updateSeqStability(stableSeq !== undefined);

@@ -22,10 +22,9 @@ import { isRelativeSeq } from '../protocol/sequences.js';
 import type { DocLeaves, Seq } from '../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted, withGracePeriod } from '../util/async.js';
 import { CheckpointLog, MAX_SAMPLED_REVISIONS } from './checkpoint-log.js';
-import type { EarlierPull } from './earlier-pull.js';
+import type { EchoCheck, Echoes } from './echoes.js';
 import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
-import type { PullRecorder } from './pull-memory.js';
 import type { RestoreDetector } from './restore-detector.js';
 
 /**
@@ -33,6 +32,9 @@ import type { RestoreDetector } from './restore-detector.js';
  * requests, and a short transfer would have to wait for them before it writes its last one.
  */
 const WRITE_INTERVAL_MS = 1_000;
+
+/** The delay while a push only passes a pulled backlog, whose lookup is cheaper in large parts. */
+const ECHO_WRITE_DELAY_MS = 10_000;
 
 /** The minimum delay after the backlog. It lets the changes of one write share a checkpoint. */
 const PROMPT_WRITE_DELAY_MS = 200;
@@ -63,10 +65,8 @@ export interface CheckpointerOptions {
   feedGuard: FeedGuard;
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
-  /** Only for a pull that a later push may rely on. */
-  pullRecorder: PullRecorder | undefined;
-  /** Only for a push that relies on one. */
-  earlierPull: EarlierPull | undefined;
+  /** Returns the changes whose comparison a push has postponed until the next checkpoint. */
+  getEchoes: () => Echoes | undefined;
   /** See `PushTracker.prepareQuorumCheck`. Only a push returns a function. */
   prepareQuorumCheck: () => (() => Promise<void>) | undefined;
   /** Is called if a write or a check in the background fails. */
@@ -220,13 +220,10 @@ export class Checkpointer {
     );
   }
 
-  /**
-   * Call this at the end of the feed, after {@link flush} has confirmed the skips of an earlier pull.
-   * From then on, a checkpoint after a transfer is urgent.
-   */
+  /** Call this at the end of the feed. From then on, a checkpoint after a transfer is urgent. */
   markCaughtUp(): void {
     this.#hasCaughtUp = true;
-    this.#options.earlierPull?.end();
+    this.#options.getEchoes()?.markCaughtUp();
   }
 
   /** Adds revisions that a remote target has, for the restore check of the next checkpoint. */
@@ -253,10 +250,10 @@ export class Checkpointer {
     if (this.#options.signal.aborted) return;
     if (seq === this.#position.last_seq && this.#isPositionSaved) return;
     this.#position = { last_seq: seq };
-    // A write that is in doubt restarts the attempt, so all pages until then are read in vain.
-    const isPrompt = this.#hasCaughtUp || this.#options.feedGuard.isInDoubt;
-    const delayMs = isPrompt ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
-    const dueAt = Math.max(performance.now() + delayMs, this.#lastWriteAt + WRITE_INTERVAL_MS);
+    const dueAt = Math.max(
+      performance.now() + this.#writeDelayMs,
+      this.#lastWriteAt + WRITE_INTERVAL_MS,
+    );
     this.#schedule(isUrgent ? 'now' : dueAt);
   }
 
@@ -309,7 +306,15 @@ export class Checkpointer {
 
   /** Like {@link flush}, but only if the target has revisions that no checkpoint covers yet. */
   async flushSamples(): Promise<void> {
-    if (this.#samples.length > 0) await this.flush();
+    const hasEchoes = this.#options.getEchoes()?.hasUnconfirmed;
+    if (this.#samples.length > 0 || hasEchoes) await this.flush();
+  }
+
+  get #writeDelayMs(): number {
+    const { getEchoes, feedGuard } = this.#options;
+    if (getEchoes()?.expectsMore && this.#samples.length === 0) return ECHO_WRITE_DELAY_MS;
+    // A write that is in doubt restarts the attempt, so all pages until then are read in vain.
+    return this.#hasCaughtUp || feedGuard.isInDoubt ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
   }
 
   get #isEnabled(): boolean {
@@ -408,16 +413,17 @@ export class Checkpointer {
   }
 
   async #write(scheduled: ScheduledWrite): Promise<void> {
-    const { restoreDetector, ownCheckpoint, earlierPull } = this.#options;
+    const { restoreDetector, ownCheckpoint, getEchoes } = this.#options;
     this.#scheduled = undefined;
     this.#lastWriteAt = performance.now();
     const position = this.#position;
     const samples = [...this.#samples];
+    const echoCheck = getEchoes()?.takeCheck();
     await this.#expireOutdatedReads();
 
     // The target comes first, so that the source's document can only be ahead after a restore.
-    const isTargetWritten = await this.#writeTarget(position, samples, scheduled);
-    await earlierPull?.confirmSkips();
+    const isTargetWritten = await this.#writeTarget(position, samples, echoCheck, scheduled);
+    await echoCheck?.finish();
     this.#samples.splice(0, samples.length);
     if (!isTargetWritten) {
       this.#isPositionSaved = false;
@@ -452,6 +458,7 @@ export class Checkpointer {
   async #writeTarget(
     position: CheckpointPosition,
     samples: Sample[][],
+    echoCheck: EchoCheck | undefined,
     { isAwaited }: ScheduledWrite,
   ): Promise<boolean> {
     const targetLog = this.#targetLog;
@@ -464,6 +471,7 @@ export class Checkpointer {
       const checking = checkSamples();
       // On the plain route, nothing would retry a write that a proxy rejects as parallel.
       if (!hasLocalCheckpoint || isPlainRemote(targetLog.database)) await checking;
+      else echoCheck?.startIfSmall();
     };
     const checkQuorum = prepareQuorumCheck();
     const isWritten = await targetLog.write(position, { check, competesWithUploads: !isAwaited });
@@ -475,16 +483,11 @@ export class Checkpointer {
   async #writeSource(position: CheckpointPosition): Promise<void> {
     const sourceLog = this.#writableSourceLog;
     if (!sourceLog) return;
-    let rememberPull: (() => void) | undefined;
-    const check = (stored: CheckpointDoc | undefined) => {
-      rememberPull = this.#options.pullRecorder?.prepareWrite(sourceLog, stored);
-      return this.#checkWrite(sourceLog, stored);
-    };
+    const check = (stored: CheckpointDoc | undefined) => this.#checkWrite(sourceLog, stored);
     const confirmFeed = this.#options.feedGuard.prepareConfirmation();
     try {
       if (await sourceLog.write(position, { check })) {
         confirmFeed();
-        rememberPull?.();
       } else {
         this.#isPositionSaved = false;
       }

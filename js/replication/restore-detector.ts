@@ -6,10 +6,9 @@
 //
 // - after a failure, because PouchDB would stop and compare its batch again;
 // - if several uploads share a checkpoint, because PouchDB writes one after each;
-// - for revisions that a diff has found, because PouchDB writes a checkpoint after each diff;
-// - for pulled revisions, because PouchDB compares those too.
+// - for revisions that a diff has found, because PouchDB writes a checkpoint after each diff.
 //
-// For such a backup of the source, see feed-guard.ts.
+// For such a backup of the source, see feed-guard.ts. For pulled revisions, see echoes.ts.
 import type { Database } from '../routes/choose-route.js';
 import { findLoss, type Loss, type LossOptions } from '../routes/lost-revisions.js';
 import type { Sample } from '../routes/write-tally.js';
@@ -17,8 +16,6 @@ import { RestartRequiredError } from '../errors.js';
 import { isThrottled, mayBeOutage } from '../http/retry-policy.js';
 import { withRetries } from '../http/retry.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
-import { groupById } from '../protocol/leaves.js';
-import { selectNewestOfEachShard } from '../protocol/shards.js';
 import { awaitLater } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';
 import type { CheckpointLog } from './checkpoint-log.js';
@@ -121,11 +118,7 @@ export class RestoreDetector {
     const failureCount = this.#failureCount;
     const wasInterrupted = ({ failuresBeforeUpload = 0 }: Sample) =>
       failuresBeforeUpload < failureCount;
-    // Echoes are already skipped before the server has described its database.
-    const wasWronglySkipped = (sample: Sample) => isEcho(sample) && !this.#target.canSample;
-    const inDoubt = samples
-      .flat()
-      .filter((sample) => wasInterrupted(sample) || wasWronglySkipped(sample));
+    const inDoubt = samples.flat().filter(wasInterrupted);
     if (inDoubt.length > 0) await this.#checkAll(inDoubt, signal);
     else await this.#checkRoutinely(selectRoutineSamples(samples), signal);
   }
@@ -196,25 +189,11 @@ async function findFirstLoss(
 function selectRoutineSamples(samples: Sample[][]): Sample[] {
   const isUpload = ({ failuresBeforeUpload }: Sample) => failuresBeforeUpload !== undefined;
   const earlierUploads = samples.filter((list) => list.some(isUpload)).slice(0, -1);
-  const present = samples.flat().filter((sample) => !isUpload(sample) && !isEcho(sample));
+  const present = samples.flat().filter((sample) => !isUpload(sample));
   // As in PouchDB, the checkpoint promptly follows the diff of a single change.
   const presentNewestFirst = present.length > 1 ? present.reverse() : [];
   return [
     ...earlierUploads.flat(),
-    ...selectEchoSample(samples.flat().filter(isEcho)),
     ...presentNewestFirst.filter((_, index) => index % SAMPLE_INTERVAL === 0),
   ];
-}
-
-/** Selects pulled revisions, so that a restore which loses any of `echoes` loses a selected one. */
-function selectEchoSample(echoes: Sample[]): Sample[] {
-  if (echoes.length <= SAMPLES_PER_REQUEST) return echoes;
-  const positionOf = ({ feedPosition }: Sample) => feedPosition?.rowNumber ?? 0;
-  const inFeedOrder = [...echoes].sort((a, b) => positionOf(a) - positionOf(b));
-  const responses = groupById(inFeedOrder, ({ feedPosition }) => feedPosition?.responseId);
-  return Array.from(responses.values()).flatMap(selectNewestOfEachShard);
-}
-
-function isEcho({ feedPosition }: Sample): boolean {
-  return feedPosition !== undefined;
 }

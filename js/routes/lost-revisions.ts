@@ -11,7 +11,7 @@ import { isArrayOf } from '../util/guards.js';
 import type { Database } from './choose-route.js';
 
 /** Reading a revision downloads its body, and one that is not found is enough. */
-const MAX_CONFIRMING_READS = 10;
+export const MAX_CONFIRMING_READS = 10;
 
 /** `purgedOrLost`: every replica lacks a revision, but the database has had purges. */
 export type Loss = 'none' | 'purgedOrLost' | 'lost';
@@ -34,9 +34,20 @@ export async function findLoss(
   revisions: RevisionRef[],
   options: LossOptions,
 ): Promise<Loss> {
+  return confirmLoss(database, await findMissing(database, revisions), options);
+}
+
+/**
+ * Returns those of a few revisions that one `_revs_diff` reports as missing.
+ *
+ * @throws if it fails. It is not retried.
+ */
+export async function findMissing(
+  database: Database,
+  revisions: RevisionRef[],
+): Promise<RevisionRef[]> {
   const diff = await database.revsDiff(toRevsDiffRequest(revisions.map(toDocLeaves)));
-  const missing = revisions.filter(({ id, rev }) => diff[id]?.missing?.includes(rev));
-  return confirmLoss(database, missing, options);
+  return revisions.filter(({ id, rev }) => diff[id]?.missing?.includes(rev));
 }
 
 /**

@@ -17,7 +17,6 @@ import { isEmptyDatabase, purgeCountOf } from '../protocol/database-info.js';
 import { missingInFeedOrder, type DiffFunction } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
-import { hasKnownShards } from '../protocol/shards.js';
 import type {
   Attachment,
   DatabaseInfo,
@@ -45,7 +44,6 @@ export abstract class BaseDatabase {
   abstract readonly quorumMissCount: number;
   #initialPurgeCount: number | undefined;
   #latestPurgeCount: number | undefined;
-  #canSample = true;
 
   constructor(pouch: PouchInstance, log: Log) {
     this.pouch = pouch;
@@ -127,16 +125,12 @@ export abstract class BaseDatabase {
     return this.#initialPurgeCount ?? Infinity;
   }
 
-  /**
-   * Whether a sample of the pulled revisions reveals a restore. False once {@link info} has shown
-   * that it may miss a shard, or that a missing revision may have been purged.
-   */
-  get canSample(): boolean {
-    return this.#canSample;
+  /** The number of purges in the latest result of {@link info}, or 0 before there is one. */
+  get purgeCount(): number {
+    return this.#latestPurgeCount ?? 0;
   }
 
-  protected recordInfo(info: DatabaseInfo): void {
-    this.#canSample = hasKnownShards(info) && purgeCountOf(info) === 0;
+  protected recordPurgeCount(info: DatabaseInfo): void {
     this.#latestPurgeCount = purgeCountOf(info);
     this.#initialPurgeCount ??= this.#latestPurgeCount;
   }

@@ -9,15 +9,6 @@ import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
 export interface Sample extends RevisionRef {
   /** The server's `failureCount` before it was uploaded. Absent if it needed no upload. */
   failuresBeforeUpload?: number;
-  /** Set if it was pulled, and never compared. */
-  feedPosition?: FeedPosition;
-}
-
-/** Where a server's feed has listed a document. */
-export interface FeedPosition {
-  responseId: symbol;
-  /** Later rows have higher numbers. */
-  rowNumber: number;
 }
 
 export class WriteTally {

@@ -8,24 +8,35 @@ import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { Change, Doc, DocLeaves, Seq } from '../protocol/types.js';
 import type { ChangesPage } from '../routes/feed/types.js';
-import type { Sample } from '../routes/write-tally.js';
+import type { PulledPage } from './pulled-revisions.js';
 import { PushTracker } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';
+import { scopeOf, UNFILTERED_SCOPE } from './scope.js';
 
 export class UploadObserver implements PullObserver {
   readonly #remoteState: RemoteState;
   /** `undefined` for a pull. */
   readonly #push: PushTracker | undefined;
+  readonly #isFiltered: boolean;
+  #page: PulledPage = { since: undefined, hasMore: true };
+  #lastSeq: Seq;
 
   /** @param since - The sequence of the source at which the pass starts. */
   constructor(remoteState: RemoteState, { target, options }: TransferContext, since: Seq) {
     this.#remoteState = remoteState;
     this.#push = target.isRemote ? new PushTracker(remoteState, options, since) : undefined;
+    this.#isFiltered = scopeOf(options) !== UNFILTERED_SCOPE || Boolean(options.query_params);
+    this.#lastSeq = since;
   }
 
   /** The local sequence up to which a push is finished, or `undefined` for a pull. */
   get pushedSeq(): number | undefined {
     return this.#push?.position;
+  }
+
+  /** The page that a pull is working on. */
+  get page(): PulledPage {
+    return this.#page;
   }
 
   get hints(): UploadHints | undefined {
@@ -38,13 +49,9 @@ export class UploadObserver implements PullObserver {
   }
 
   /** Call this with each page of the source's feed, but not with retries. */
-  afterRead(page: ChangesPage): void {
-    if (!this.#push) this.#remoteState.recentPulls.addPage(page);
-  }
-
-  /** See {@link PushTracker.takeEchoes}. */
-  takeEchoes(): Sample[] {
-    return this.#push?.takeEchoes() ?? [];
+  afterRead({ lastSeq, pending }: ChangesPage): void {
+    this.#page = { since: this.#isFiltered ? undefined : this.#lastSeq, hasMore: Boolean(pending) };
+    this.#lastSeq = lastSeq;
   }
 
   afterDiff(changes: Change[], diff: DiffResult): Promise<void> {
@@ -59,7 +66,7 @@ export class UploadObserver implements PullObserver {
     // Writing a conflict gives the document's other leaves a new local sequence too.
     const conflicts = incomplete.filter(({ leaves }) => leaves.length > 1);
     const otherLeaves = leavesOfAll(conflicts).filter((leaf) => !missing.has(leaf));
-    await this.#remoteState.recordPulled(otherLeaves, { writeCount });
+    await this.#remoteState.recordPulled(otherLeaves, this.#page, { writeCount });
     await this.#remoteState.recordShared(rows.filter((row) => !isMissing(row)));
   }
 
@@ -68,7 +75,7 @@ export class UploadObserver implements PullObserver {
    * uploads. Never rejects.
    */
   beforePullWrite(docs: Doc[]): Promise<void> {
-    return this.#remoteState.recordPulled(docs.map(revisionOf));
+    return this.#remoteState.recordPulled(docs.map(revisionOf), this.#page);
   }
 
   /** See {@link PushTracker.prepareQuorumCheck}. Returns `undefined` for a pull. */

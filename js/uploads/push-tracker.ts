@@ -11,7 +11,6 @@ import { RevisionSet } from '../protocol/revision-set.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { BulkDocsResult, Change, DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
-import type { Sample } from '../routes/write-tally.js';
 import { flatMap } from '../util/lists.js';
 import type { RecordUpdate } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
@@ -20,9 +19,6 @@ import { scopeOf } from './scope.js';
 
 /** With more chunks of hashes than this, asking the server is cheaper than reading them. */
 const MAX_CHUNKS_PER_EDIT = 1;
-
-/** Bounds the memory while an upload keeps the pass from advancing. Further ones are compared. */
-const MAX_ECHOES = 20_000;
 
 /** Returns the leaves that a diff did not find on the target, or could not compare. */
 export function unconfirmedLeaves(
@@ -53,7 +49,6 @@ export class PushTracker implements UploadHints {
   #earlierRecords: UploadRecordView | undefined;
   /** The leaves of the current batch that the server has not confirmed. */
   #unconfirmed = new RevisionSet();
-  #echoes: Sample[] = [];
 
   /** @param since - The local sequence at which the pass starts. */
   constructor(remoteState: RemoteState, pushOptions: FeedOptions, since: Seq) {
@@ -83,19 +78,6 @@ export class PushTracker implements UploadHints {
   /** Stops recording, because the responses of this pass may be from before a restore. */
   markStale(): void {
     this.#isStale = true;
-  }
-
-  skipsEcho(change: Change): boolean {
-    const { recentPulls, remote } = this.#remoteState;
-    const feedPosition = recentPulls.findFeedPosition(change);
-    if (!feedPosition || !remote.canSample || this.#echoes.length >= MAX_ECHOES) return false;
-    for (const { id, rev } of change.leaves) this.#echoes.push({ id, rev, feedPosition });
-    return true;
-  }
-
-  /** Returns the echoes that were skipped since the last call. The next checkpoint must check them. */
-  takeEchoes(): Sample[] {
-    return this.#echoes.splice(0);
   }
 
   async areNewEdits(changes: Change[]): Promise<boolean> {

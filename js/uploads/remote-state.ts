@@ -14,10 +14,13 @@ import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { leavesOf, leavesOfAll } from '../protocol/revisions.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
-import { RecentPulls } from './recent-pulls.js';
+import { PulledRevisions, type PulledPage } from './pulled-revisions.js';
 import { UploadRecordView } from './record-view.js';
 import { UploadRecordStore } from './record-store.js';
 import { scopeOf } from './scope.js';
+
+/** If more are pulled before the push reads their changes, it compares them at once. */
+const MAX_RECENT_PULLS = 20_000;
 
 /** The number of changes that a restore check looks up. It equals PouchDB's default batch size. */
 const RESTORE_SAMPLE_ROWS = 100;
@@ -44,7 +47,7 @@ export class RemoteState {
   readonly local: PouchDatabase;
   /** It is replaced if the replication changes to the plain route. */
   remote: Database;
-  readonly recentPulls = new RecentPulls();
+  readonly recentPulls = new PulledRevisions();
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
   #restoreCount = 0;
@@ -91,11 +94,13 @@ export class RemoteState {
    */
   async recordPulled(
     revisions: RevisionRef[],
+    page: PulledPage,
     { writeCount = revisions.length } = {},
   ): Promise<void> {
-    const present = revisions.filter((leaf) => !this.recentPulls.has(leaf));
+    const present = revisions.filter((leaf) => !this.recentPulls.pageOf(leaf));
     if (present.length === 0) return;
-    for (const leaf of present) this.recentPulls.addIfListed(leaf);
+    if (this.recentPulls.size > MAX_RECENT_PULLS) this.recentPulls.clear();
+    this.recentPulls.add(present, page);
     try {
       const [recordStore, updateSeq] = await Promise.all([
         this.recordStore(),

@@ -26,11 +26,6 @@ export interface FeedPage {
   isEnd: boolean;
   /** Only with `isEnd`: there are more changes, but the reader's `maxTailReads` was reached. */
   isTruncated?: boolean;
-  /**
-   * By document ID, the server's response that has listed it, if that is known. The server may have
-   * been restored between any two responses.
-   */
-  responseIds?: ReadonlyMap<string, symbol>;
 }
 
 /** A page as the pipeline passes it on. */

@@ -34,8 +34,6 @@ export interface QueriedPage {
   rowCount: number;
   /** The sequence after which the next page starts. */
   lastSeq: Seq;
-  /** See `FeedPage`. */
-  responseIds: Map<string, symbol>;
 }
 
 export class PageQuery {
@@ -53,7 +51,7 @@ export class PageQuery {
   /** Reads `maxRows` rows, or fewer at the end of the feed. */
   async read(since: Seq, maxRows: number): Promise<QueriedPage> {
     const { changesOptions, maxQueryRows, filter, query } = this.#options;
-    const page: QueriedPage = { changes: [], rowCount: 0, lastSeq: since, responseIds: new Map() };
+    const page: QueriedPage = { changes: [], rowCount: 0, lastSeq: since };
     while (page.rowCount < maxRows) {
       const fittingRows = this.#sizer?.fittingCount ?? Infinity;
       const limit = Math.min(maxRows - page.rowCount, maxQueryRows, fittingRows);
@@ -64,11 +62,7 @@ export class PageQuery {
         emitted = results,
       } = await query({ ...changesOptions, ...range });
       this.#sizer?.record(emitted.length, totalJsonLength(emitted));
-      const responseId = Symbol();
-      for (const change of emitted.filter(filter)) {
-        page.changes.push(change);
-        page.responseIds.set(change.id, responseId);
-      }
+      for (const change of emitted.filter(filter)) page.changes.push(change);
       page.rowCount += results.length;
 
       // The `last_seq` of a filtered query may lie after matching rows that were not returned.

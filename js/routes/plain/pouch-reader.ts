@@ -99,15 +99,15 @@ export class PouchChangesReader implements ChangesReader {
 
     this.#pending = null;
     const maxRows = this.#nextPageRows;
-    const { rowCount, ...page } = await this.#pageQuery.read(this.#since, maxRows);
+    const { changes, rowCount, lastSeq } = await this.#pageQuery.read(this.#since, maxRows);
     if (rowCount < maxRows) this.#tailReadsLeft -= 1;
-    this.#since = page.lastSeq;
+    this.#since = lastSeq;
     this.#hasReadPage = true;
-    this.#returnedRows += page.changes.length;
+    this.#returnedRows += changes.length;
     const isEnd = rowCount === 0;
     if (isEnd && (await this.#mayHaveSkippedRows())) return this.#readPage();
     if (isEnd) this.#phase = 'caughtUp';
-    return { ...page, pending: this.#pending, isEnd };
+    return { changes, lastSeq, pending: this.#pending, isEnd };
   }
 
   /** A server gets PouchDB's requests until it has shown that there is a backlog. */

@@ -143,7 +143,7 @@ export class RemotePouchDatabase extends PouchDatabase {
   override async info(): Promise<DatabaseInfo> {
     const info = await super.info();
     // PouchDB returns the body of an error response too.
-    if (info.update_seq !== undefined) this.recordInfo(info);
+    if (info.update_seq !== undefined) this.recordPurgeCount(info);
     return info;
   }
 

@@ -596,7 +596,7 @@ export class HttpDatabase extends BaseDatabase {
     if (status === 404 && this.#mayCreate) return this.#create();
     const isRefused = status === 401 || (!response.ok && Boolean(getProperty(body, 'error')));
     if (isRefused) throw statusError(context, body, { status });
-    return this.#recordInfo(body);
+    return this.#recordPurgeCount(body);
   }
 
   async #create(): Promise<DatabaseInfo> {
@@ -605,14 +605,14 @@ export class HttpDatabase extends BaseDatabase {
     const deadline = new Deadline({ context, timeoutMs: this.stallTimeoutMs, signal });
     const body = await deadline.run(() => this.pouch.info()).finally(() => deadline.end());
     if (getProperty(body, 'error')) throw statusError(context, body, { status: 404 });
-    return this.#recordInfo(body);
+    return this.#recordPurgeCount(body);
   }
 
-  #recordInfo(body: unknown): DatabaseInfo {
+  #recordPurgeCount(body: unknown): DatabaseInfo {
     const info = parseDatabaseInfo(body);
     this.#latestInfo = info;
     if (info.update_seq !== undefined) this.#probeUrl = this.baseUrl;
-    this.recordInfo(info);
+    this.recordPurgeCount(info);
     return info;
   }
 

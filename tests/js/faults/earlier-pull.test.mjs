@@ -12,8 +12,7 @@ import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
 const NOTE_COUNT = 210;
-/** It depends on the hashes of the IDs. */
-const SAMPLE_SIZE = 55;
+const FEED = { path: /_changes/ };
 const CHECKPOINT_READ = { method: 'GET', path: /_local/ };
 const CHECKPOINT_WRITE = { method: 'PUT', path: /_local/ };
 
@@ -56,11 +55,8 @@ async function setup(t, PouchDB, { isNewest = false, rewindsSeq = false } = {}) 
 }
 
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  // Each response of the feed has a sample, and the plain route needs two for these notes.
-  const sampleSize = PouchDB === withWasm ? SAMPLE_SIZE : 111;
-
   describe(variant, { timeout: 60_000 }, () => {
-    test('a live sync after a pull only compares the edit and a sample', async (t) => {
+    test('a live sync after a pull only compares the edit', async (t) => {
       const { database, url, db, listDiffedIds } = await setup(t, PouchDB);
       await db.replicate.from(url);
       const reopened = new PouchDB(db.name, { adapter: 'memory' });
@@ -72,7 +68,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await sync;
 
       assert.ok(database.docs.has('mine'));
-      assert.equal(new Set(listDiffedIds()).size, 1 + sampleSize);
+      assert.equal(new Set(listDiffedIds()).size, 1);
       assert.deepEqual(await pendingUploads(db, url), []);
     });
 
@@ -84,7 +80,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const { push } = await db.sync(url);
 
       assert.equal(push.docs_written, 1);
-      assert.ok(listDiffedIds().length <= 1 + sampleSize);
+      assert.ok(listDiffedIds().length <= 1);
     });
 
     test('repairs a restore between the pull and the push', async (t) => {
@@ -117,6 +113,85 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       database.bulkDocs(makeDocs(400, 5_000));
       await db.replicate.from(url);
       await scene.assertRepairedByPush();
+    });
+
+    for (const options of [{}, { checkpoint: 'source' }]) {
+      test(`repairs a loss that leaves no other sign, with ${JSON.stringify(options)}`, async (t) => {
+        const { database, url, db, lostId, assertRepairedByPush } = await setup(t, PouchDB);
+        await db.replicate.from(url);
+        database.docs.delete(lostId);
+        await assertRepairedByPush(options);
+      });
+    }
+
+    test('repairs such a loss behind a cache of the feed', async (t) => {
+      const { couch, database, url, db, lostId, assertRepairedByPush } = await setup(t, PouchDB);
+      const cache = new Map();
+      let latestUrl;
+      const when = (request) => {
+        latestUrl = request.url;
+        return latestUrl.includes('_changes');
+      };
+      const action = faults.mapJson((body) => {
+        if (!cache.has(latestUrl)) cache.set(latestUrl, body);
+        return cache.get(latestUrl);
+      });
+      const otherDevice = createLocalDb(t, PouchDB);
+      await otherDevice.replicate.from(url);
+      await db.replicate.from(url);
+      couch.faults.add({ when, times: Infinity, action });
+      await otherDevice.replicate.to(url);
+      assert.equal(cache.size, 1);
+      database.docs.delete(lostId);
+      await assertRepairedByPush();
+    });
+
+    test('repairs such a loss later, if a push is cancelled during its lookup', async (t) => {
+      const { couch, database, url, db, lostId, assertRepairedByPush } = await setup(t, PouchDB);
+      await db.replicate.from(url);
+      database.docs.delete(lostId);
+      const push = db.replicate.to(url);
+      couch.faults.add({ when: FEED, action: { name: 'cancel', before: () => push.cancel() } });
+      assert.equal((await push).status, 'cancelled');
+      await assertRepairedByPush();
+    });
+
+    test('uploads an edit before it looks up the pulled notes', async (t) => {
+      const { couch, database, url, db } = await setup(t, PouchDB);
+      await db.replicate.from(url);
+      await db.put({ _id: 'mine' });
+      const hadEdit = [];
+      const before = () => void hadEdit.push(database.docs.has('mine'));
+      couch.faults.add({ when: FEED, times: Infinity, action: { name: 'observe', before } });
+      await db.replicate.to(url);
+      assert.deepEqual(hadEdit, [true]);
+    });
+
+    test('only compares the pulled notes that the feed no longer lists', async (t) => {
+      const { database, url, db, listDiffedIds } = await setup(t, PouchDB);
+      await db.replicate.from(url);
+      database.put({ ...database.get('note-00003'), text: 'edited elsewhere' });
+      await db.replicate.to(url);
+      assert.deepEqual(listDiffedIds(), ['note-00003']);
+    });
+
+    for (const status of [200, 403, 500]) {
+      test(`compares the notes if the feed has no rows, with status ${status}`, async (t) => {
+        const { couch, url, db, listDiffedIds } = await setup(t, PouchDB);
+        await db.replicate.from(url);
+        couch.faults.add({ when: FEED, times: Infinity, action: faults.status(status, {}) });
+        await db.replicate.to(url);
+        assert.equal(listDiffedIds().length, NOTE_COUNT);
+      });
+    }
+
+    test('reads no feed after a filtered pull, but compares its notes', async (t) => {
+      const { couch, url, db, listDiffedIds } = await setup(t, PouchDB);
+      await db.replicate.from(url, { selector: { _id: { $gt: 'note-00000' } } });
+      const feedCount = couch.countRequests(/_changes/);
+      await db.replicate.to(url);
+      assert.equal(couch.countRequests(/_changes/), feedCount);
+      assert.equal(listDiffedIds().length, NOTE_COUNT - 1);
     });
 
     for (const sign of ['rewindsSeq', 'isNewest']) {
@@ -256,7 +331,7 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
       await db.replicate.from(url);
     }
     await db.replicate.to(url);
-    assert.equal(listDiffedIds().length, SAMPLE_SIZE + 7);
+    assert.equal(listDiffedIds().length, 0);
   });
 
   test('skips the notes if the device has pushed before its first pull', async (t) => {
@@ -264,7 +339,7 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
     await db.replicate.to(url);
     await db.replicate.from(url);
     await db.replicate.to(url);
-    assert.equal(listDiffedIds().length, SAMPLE_SIZE);
+    assert.equal(listDiffedIds().length, 0);
   });
 
   test('skips the notes of a live sync that was cancelled when it paused', async (t) => {
@@ -293,13 +368,13 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
   });
 
   for (const info of [{ props: { partitioned: true } }, { cluster: { q: 24, n: 1 } }]) {
-    test(`compares everything in a database with ${JSON.stringify(info)}`, async (t) => {
-      const { couch, url, db, listDiffedIds } = await setup(t, withWasm);
+    test(`repairs any note in a database with ${JSON.stringify(info)}`, async (t) => {
+      const { couch, database, url, db, lostId, assertRepairedByPush } = await setup(t, withWasm);
       const action = faults.mapJson((actual) => ({ ...actual, ...info }));
       couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action });
       await db.replicate.from(url);
-      await db.replicate.to(url);
-      assert.equal(new Set(listDiffedIds()).size, NOTE_COUNT);
+      database.docs.delete(lostId);
+      await assertRepairedByPush();
     });
   }
 

@@ -49,6 +49,14 @@ for (const [variant, PouchDB] of Object.entries(getPouchVariants(9))) {
       await assertRepaired(newestId, { batch_size: 50 }, makeDocs(400, 5_000));
     });
 
+    // Behind a gateway that rewrites IDs, any note may be the newest of its shard.
+    for (const checkpoint of [undefined, 'source', 'target', false]) {
+      test(`repairs the first note of the feed, with checkpoint: ${checkpoint}`, async (t) => {
+        const { notes, assertRepaired } = await setup(t, PouchDB, 420);
+        await assertRepaired(notes[0]._id, { checkpoint });
+      });
+    }
+
     for (const isReopened of [false, true]) {
       test(`repairs a note despite an earlier purge, reopened: ${isReopened}`, async (t) => {
         const { couch, database, db, url, assertRepaired } = await setup(t, PouchDB, 10);
@@ -75,6 +83,13 @@ describe('a lost note is also repaired', { timeout: 60_000 }, () => {
   test('if it was written before older ones', async (t) => {
     const { newestId, assertRepaired } = await setup(t, withWasm, 420);
     await assertRepaired(newestId, { fastSync: { first: { doc_ids: [newestId] } } });
+  });
+
+  test('if another one was purged at the same time', async (t) => {
+    const { database, db, notes, newestId, assertRepaired } = await setup(t, withWasm, 10);
+    const feed = db.changes({ live: true }).once('change', () => database.purge(notes[0]._id));
+    await assertRepaired(newestId);
+    feed.cancel();
   });
 
   test('if thousands of echoes follow it', async (t) => {

@@ -2,33 +2,19 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RevisionSet } from '../../../js/protocol/revision-set.js';
-import { PullRecorder, takeMemory } from '../../../js/replication/pull-memory.js';
+import { createPullRecorder, takeMemory } from '../../../js/replication/pull-memory.js';
 
-/** Records a pull with a checkpoint after each page. */
 function pull(pairKey, pageCount, rowCount = 10_000) {
-  const recorder = new PullRecorder(/** @type {any} */ ({ failureCount: 0 }), pairKey);
-  /** @type {any} */
-  const log = { id: '_local/pull', isBehind: () => false };
-  const revisions = Array.from({ length: rowCount }, (_, index) => ({
-    id: `note:${String(index).padStart(36, '0')}`,
-    rev: `1-${'0'.repeat(32)}`,
-  }));
-  const responseId = Symbol();
-  const responseIds = new Map(revisions.map(({ id }) => [id, responseId]));
-  for (let lastSeq = 1; lastSeq <= pageCount; lastSeq++) {
-    const page = { changes: [], lastSeq, pending: 0, isEnd: false, responseIds };
-    recorder.addPage(page);
-    recorder.addDownloads(new RevisionSet(revisions), page);
-    const onWritten = recorder.prepareWrite(log, log.lastKnown);
-    log.lastKnown = { session_id: 'session', last_seq: lastSeq };
-    onWritten();
+  const remember = createPullRecorder(pairKey, '_local/pull');
+  for (let since = 0; since < pageCount; since++) {
+    const toRevision = (_, index) => ({ id: `note-${since}-${index}`, rev: '1-a' });
+    remember(Array.from({ length: rowCount }, toRevision), { since, hasMore: false });
   }
 }
 
 test('keeps the first 120,000 revisions of a larger pull', () => {
   pull('large', 15);
-  assert.equal(takeMemory('large').keys.match(/note:/g).length, 120_000);
+  assert.equal(takeMemory('large').revisions.size, 120_000);
   assert.equal(takeMemory('large'), undefined);
 });
 
@@ -41,6 +27,6 @@ test('forgets the oldest pull if all together are too large', () => {
 
 test('remembers the pulls of 50 databases', () => {
   const names = Array.from({ length: 60 }, (_, index) => `db-${index}`);
-  for (const name of names) pull(name, 1, 1);
+  for (const name of names) pull(name, 1, 200);
   assert.deepEqual(names.filter(takeMemory), names.slice(10));
 });

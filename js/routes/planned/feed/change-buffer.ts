@@ -6,8 +6,7 @@ import type { FeedPage } from '../../feed/types.js';
 export class ChangeBuffer {
   /** The app's `batch_size`. If it is set, pages have that size, as PouchDB's batches do. */
   readonly #batchSize: number | undefined;
-  readonly #entries: { row: FeedRow; responseId: symbol }[] = [];
-  #responseId = Symbol();
+  readonly #changes: FeedRow[] = [];
   #lastSeq: Seq;
   #totalCount = 0;
   #repeatCount = 0;
@@ -45,11 +44,6 @@ export class ChangeBuffer {
     return this.#hasReachedEnd;
   }
 
-  /** Call this before the first row of each response. */
-  startResponse(): void {
-    this.#responseId = Symbol();
-  }
-
   /**
    * Adds rows. A row without a sequence gets the last one before it, so that a checkpoint is never
    * ahead of the documents.
@@ -69,7 +63,7 @@ export class ChangeBuffer {
     });
     if (rows.length > 0 && seqOfLastRow !== undefined && seq === this.#lastSeq) return false;
     const newChanges = repeats ? changes.filter((change) => !repeats.has(change)) : changes;
-    for (const row of newChanges) this.#entries.push({ row, responseId: this.#responseId });
+    for (const change of newChanges) this.#changes.push(change);
     this.#lastSeq = seq;
     this.#totalCount += rows.length;
     this.#repeatCount += changes.length - newChanges.length;
@@ -104,9 +98,8 @@ export class ChangeBuffer {
    */
   takePage(fittingRows = Infinity): FeedPage | undefined {
     const minCount = this.#hasReachedEnd ? 1 : Math.min(this.#batchSize ?? 1, fittingRows);
-    const isReady = this.#entries.length >= minCount;
-    const entries = isReady ? this.#entries.splice(0, this.#batchSize ?? FIRST_PAGE_ROWS) : [];
-    const changes = entries.map(({ row }) => row);
+    const isReady = this.#changes.length >= minCount;
+    const changes = isReady ? this.#changes.splice(0, this.#batchSize ?? FIRST_PAGE_ROWS) : [];
     const lastChange = changes[changes.length - 1];
     if (!lastChange) {
       const endPage = this.#endPage;
@@ -114,8 +107,7 @@ export class ChangeBuffer {
       return endPage;
     }
     const pending =
-      this.#pendingOnServer === null ? null : this.#pendingOnServer + this.#entries.length;
-    const responseIds = new Map(entries.map(({ row, responseId }) => [row.id, responseId]));
-    return { changes, lastSeq: lastChange.seq, pending, isEnd: false, responseIds };
+      this.#pendingOnServer === null ? null : this.#pendingOnServer + this.#changes.length;
+    return { changes, lastSeq: lastChange.seq, pending, isEnd: false };
   }
 }

@@ -578,7 +578,6 @@ export class HttpChangesReader implements ChangesReader {
       firstByteAt ??= performance.now();
       deadline.recordData();
     };
-    this.#buffer.startResponse();
     const earlyResults = this.#createEarlyResults(page, deadline.signal);
     const text = await streamText(response, onProgress, earlyResults);
     stats.recordBytesReceived(text.length);

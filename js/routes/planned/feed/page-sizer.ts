@@ -7,7 +7,7 @@ import type { PageParams } from '../../../protocol/changes.js';
 export const FIRST_PAGE_ROWS = 1_000;
 
 /** Rows of later pages. They are large, because each one costs a round trip. */
-const MAX_PAGE_ROWS = 4_000;
+export const MAX_PAGE_ROWS = 4_000;
 
 /** The size of a row without a sequence, with one leaf and a UUID for its ID, rounded up. */
 const TYPICAL_ROW_BYTES = 128;

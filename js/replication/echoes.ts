@@ -1,0 +1,156 @@
+// Postpones the comparison of pulled revisions ("echoes") in a push, so that no edit waits for it.
+//
+// The server may have lost any of them since the pull. So each one is looked up before the local
+// checkpoint passes it. If one is missing, the push restarts, and compares everything in order.
+import { RestartRequiredError } from '../errors.js';
+import { withRetries } from '../http/retry.js';
+import { BUILTIN_BATCH_SIZE } from '../options.js';
+import type { TransferContext } from '../pipeline/context.js';
+import { batchSizeOf } from '../pipeline/read-ahead.js';
+import type { DiffFunction } from '../protocol/diff-result.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import { toDocLeaves } from '../protocol/revisions.js';
+import type { DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
+import { findUnlisted } from '../routes/listed-revisions.js';
+import { confirmLoss, findMissing, MAX_CONFIRMING_READS } from '../routes/lost-revisions.js';
+import type { PulledPage, PulledRevisions } from '../uploads/pulled-revisions.js';
+import { unconfirmedLeaves } from '../uploads/push-tracker.js';
+import { awaitLater } from '../util/async.js';
+import { RollbackError } from './restore-detector.js';
+
+/** Bounds the memory until the next checkpoint. Further echoes are compared at once. */
+const MAX_POSTPONED = 120_000;
+
+/** The revisions of one diff, unless the app has set `batch_size`. */
+const DIFF_SIZE = 1_000;
+
+export interface EchoesOptions {
+  context: TransferContext;
+  diff: DiffFunction;
+  /** What the same `sync` has pulled. */
+  recentPulls: PulledRevisions;
+  /** What earlier calls have pulled. */
+  earlierPulls: PulledRevisions | undefined;
+  /** Ends retries, and a lookup that needs more than one request. */
+  signal: AbortSignal;
+}
+
+/** The lookup of the echoes that one checkpoint covers. */
+export interface EchoCheck {
+  /** Lets a single request run alongside the write of the server's checkpoint, to save a round trip. */
+  startIfSmall(): void;
+  /**
+   * Call this after that write, which a later restore undoes, and before the local one.
+   *
+   * @throws {RestartRequiredError} if the server may lack an echo. Also if a diff keeps failing, with
+   *   its error, or if the signal aborts.
+   */
+  finish(): Promise<void>;
+}
+
+export class Echoes {
+  readonly #options: EchoesOptions;
+  readonly #postponed: RevisionRef[] = [];
+  /** Where the server's feed starts to list them, if that is known. */
+  #since: Seq | undefined;
+  #expectsMore = false;
+
+  constructor(options: EchoesOptions) {
+    this.#options = options;
+  }
+
+  get hasUnconfirmed(): boolean {
+    return this.#postponed.length > 0;
+  }
+
+  /** Whether the latest echo was from the middle of a backlog. */
+  get expectsMore(): boolean {
+    return this.#expectsMore;
+  }
+
+  /** Takes over a local change if all its leaves were pulled, and returns whether it has. */
+  postpone({ leaves }: DocLeaves): boolean {
+    if (this.#postponed.length >= MAX_POSTPONED) return false;
+    const [page, ...otherPages] = leaves.map((leaf) => this.#pageOf(leaf));
+    if (!page || otherPages.includes(undefined)) return false;
+    this.#postponed.push(...leaves);
+    this.#since ??= page.since;
+    this.#expectsMore = page.hasMore;
+    return true;
+  }
+
+  /** Call this at the end of the local feed, to free the memory of earlier pulls. */
+  markCaughtUp(): void {
+    this.#options.earlierPulls?.clear();
+  }
+
+  /** Returns the check of all echoes so far, if there are any. Finish the previous one first. */
+  takeCheck(): EchoCheck | undefined {
+    const { target } = this.#options.context;
+    const echoes = [...this.#postponed];
+    const since = this.#since;
+    this.#since = undefined;
+    if (echoes.length === 0) return undefined;
+
+    const { failureCount } = target;
+    let earlyCheck: Promise<void> | undefined;
+    return {
+      startIfSmall: () => {
+        if (echoes.length <= BUILTIN_BATCH_SIZE)
+          earlyCheck ??= awaitLater(this.#check(echoes, since));
+      },
+      finish: async () => {
+        await earlyCheck;
+        // A restore comes with an outage, which the retries of the write may have hidden.
+        if (!earlyCheck || target.failureCount > failureCount) await this.#check(echoes, since);
+        this.#postponed.splice(0, echoes.length);
+      },
+    };
+  }
+
+  #pageOf(leaf: RevisionRef): PulledPage | undefined {
+    const { context, recentPulls, earlierPulls } = this.#options;
+    // The later a revision is compared, the likelier it is to be uploaded again after a purge.
+    const recentPage = context.target.purgeCount > 0 ? undefined : recentPulls.pageOf(leaf);
+    return recentPage ?? earlierPulls?.pageOf(leaf);
+  }
+
+  async #check(echoes: RevisionRef[], since: Seq | undefined): Promise<void> {
+    const { context, signal } = this.#options;
+    const { target } = context;
+    // The app's own `changes` may make up rows.
+    const readsFeed = since !== undefined && target.isUnmodified('changes');
+    const unlisted = readsFeed ? await findUnlisted(target, echoes, since, signal) : echoes;
+    const missing = await this.#findMissing(unlisted);
+    const loss = await confirmLoss(target, missing, { isSuspected: true });
+    if (loss === 'purgedOrLost' && this.#werePurged(missing)) return;
+    if (loss !== 'none') throw new RollbackError(target, { isConfirmed: loss === 'lost' });
+    if (missing.length > MAX_CONFIRMING_READS)
+      throw new RestartRequiredError('A replica lacks pulled revisions');
+  }
+
+  /** A purge must not be undone. But a failed request, or too few purges, point to a restore. */
+  #werePurged(missing: RevisionRef[]): boolean {
+    const { failureCount, purgeCount, initialPurgeCount } = this.#options.context.target;
+    const documentCount = new RevisionSet(missing).documentCount;
+    return failureCount === 0 && documentCount <= purgeCount - initialPurgeCount;
+  }
+
+  async #findMissing(revisions: RevisionRef[]): Promise<RevisionRef[]> {
+    const { context, diff, signal } = this.#options;
+    const { target, log } = context;
+    if (revisions.length === 0) return [];
+    if (revisions.length <= BUILTIN_BATCH_SIZE) {
+      // Unlike a diff, this is still sent for the final checkpoint of an attempt that has ended.
+      const retryOptions = { signal, log, outages: target.outages, competesWithUploads: true };
+      return withRetries(() => findMissing(target, revisions), retryOptions);
+    }
+    const size = batchSizeOf(context) ?? DIFF_SIZE;
+    const missing: RevisionRef[] = [];
+    for (let start = 0; start < revisions.length; start += size) {
+      const rows = revisions.slice(start, start + size).map(toDocLeaves);
+      missing.push(...unconfirmedLeaves(rows, await diff(rows, signal)));
+    }
+    return missing;
+  }
+}
