@@ -65,8 +65,8 @@ export class DiffShortcuts {
     this.#comparesUpToSeq = Math.max(this.#comparesUpToSeq, seq);
   }
 
-  /** Removes the changes that this `sync` or an earlier call has pulled from the target. */
-  withoutPulled(changes: Change[]): Change[] {
+  /** Postpones the changes that were pulled from the target, and returns the others. */
+  postponeEchoes(changes: Change[]): Change[] {
     const { echoes, isRetry } = this.#hints;
     if (!echoes || isRetry || !this.#context.target.canSkipDiff) return changes;
     return changes.filter((change) => !echoes.postpone(change));

@@ -322,7 +322,7 @@ export class Pipeline {
   #selectRelevant(page: FeedPage): ChangesPage {
     const changes = page.changes.map(toChange);
     if (this.#context.source.isRemote) return { ...page, changes };
-    return { ...page, changes: this.#shortcuts.withoutPulled(withoutSuperseded(changes)) };
+    return { ...page, changes: this.#shortcuts.postponeEchoes(withoutSuperseded(changes)) };
   }
 
   #skip({ lastSeq, pending }: ChangesPage): void {

@@ -166,6 +166,13 @@ export class AttemptStartup {
 
   // Pulled revisions
 
+  /** Echoes are looked up before a local checkpoint. A push without one compares them at once. */
+  get #postponesEchoes(): boolean {
+    const { context, isPush } = this.#direction;
+    const { checkpoint } = context.options;
+    return isPush && context.target.canSkipDiff && checkpoint !== false && checkpoint !== 'target';
+  }
+
   async #takePullMemory(): Promise<void> {
     const { context, remoteState, isPush } = this.#direction;
     // A push of a few IDs leaves the memory to the regular one.
@@ -173,7 +180,7 @@ export class AttemptStartup {
     const pairKey = await pairKeyOf(remoteState);
     throwIfAborted(this.#options.signal);
     const memory = takeMemory(pairKey);
-    if (!this.#options.isRetry) this.#pullMemory = memory;
+    if (this.#postponesEchoes && !this.#options.isRetry) this.#pullMemory = memory;
   }
 
   /** Returns false if the memory was discarded. Never rejects. */
@@ -185,20 +192,18 @@ export class AttemptStartup {
     return false;
   }
 
-  /** Echoes are looked up before a local checkpoint. A push without one compares them at once. */
   #createEchoes(signal: AbortSignal): Echoes | undefined {
-    const { context, stages, remoteState, isPush } = this.#direction;
-    const { checkpoint } = context.options;
-    if (!remoteState || !isPush || checkpoint === false || checkpoint === 'target')
-      return undefined;
+    const { context, stages, remoteState } = this.#direction;
+    if (!remoteState || !this.#postponesEchoes) return undefined;
     const { recentPulls } = remoteState;
     const earlierPulls = this.#pullMemory?.revisions;
     return new Echoes({ context, diff: stages.diff, recentPulls, earlierPulls, signal });
   }
 
   async #createPullRecorder(replicationId: string): Promise<PullRecorder | undefined> {
-    const { remoteState, isPush } = this.#direction;
-    if (!remoteState || isPush) return undefined;
+    const { context, remoteState, isPush } = this.#direction;
+    const { checkpoint = true } = context.options;
+    if (!remoteState || isPush || checkpoint !== true) return undefined;
     return createPullRecorder(await pairKeyOf(remoteState), replicationId);
   }
 

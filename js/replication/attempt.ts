@@ -192,7 +192,7 @@ export class Attempt implements PushAttempt {
 
   #reportIdlePush(): void {
     if (this.pushedSeq === undefined || !this.#hasReachedEnd) return;
-    this.#direction.pushProgress?.markIdle(this.pushedSeq);
+    this.#direction.pushProgress?.markIdle(this.pushedSeq, this.#checkpointer);
   }
 
   /** Servers report this number. For a local database, it is estimated from the sequences. */

@@ -55,10 +55,6 @@ export class CheckpointLog {
     this.#options = options;
   }
 
-  get id(): string {
-    return this.#options.replicationId;
-  }
-
   /** The document as it was first read, or last written. */
   get lastKnown(): CheckpointDoc | undefined {
     return this.#lastKnown;

@@ -33,11 +33,11 @@ import type { RestoreDetector } from './restore-detector.js';
  */
 const WRITE_INTERVAL_MS = 1_000;
 
-/** The delay while a push only passes a pulled backlog, whose lookup is cheaper in large parts. */
-const ECHO_WRITE_DELAY_MS = 10_000;
-
 /** The minimum delay after the backlog. It lets the changes of one write share a checkpoint. */
 const PROMPT_WRITE_DELAY_MS = 200;
+
+/** This many echoes are looked up within about a second, even on a slow link. */
+const MAX_QUICK_ECHOES = 1_000;
 
 /**
  * How long the plain route waits for a checkpoint after its attempt has ended. PouchDB's requests
@@ -242,7 +242,7 @@ export class Checkpointer {
   }
 
   /**
-   * Schedules a checkpoint at `seq`, up to which every change must be confirmed.
+   * Schedules a checkpoint at `seq`, up to which every change must be confirmed, or an echo.
    *
    * @param isUrgent - Write it without any delay.
    */
@@ -250,10 +250,10 @@ export class Checkpointer {
     if (this.#options.signal.aborted) return;
     if (seq === this.#position.last_seq && this.#isPositionSaved) return;
     this.#position = { last_seq: seq };
-    const dueAt = Math.max(
-      performance.now() + this.#writeDelayMs,
-      this.#lastWriteAt + WRITE_INTERVAL_MS,
-    );
+    // A write that is in doubt restarts the attempt, so all pages until then are read in vain.
+    const isPrompt = this.#hasCaughtUp || this.#options.feedGuard.isInDoubt;
+    const delayMs = isPrompt ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
+    const dueAt = Math.max(performance.now() + delayMs, this.#lastWriteAt + WRITE_INTERVAL_MS);
     this.#schedule(isUrgent ? 'now' : dueAt);
   }
 
@@ -306,15 +306,16 @@ export class Checkpointer {
 
   /** Like {@link flush}, but only if the target has revisions that no checkpoint covers yet. */
   async flushSamples(): Promise<void> {
-    const hasEchoes = this.#options.getEchoes()?.hasUnconfirmed;
-    if (this.#samples.length > 0 || hasEchoes) await this.flush();
+    if (this.#samples.length > 0 || this.#echoCount > 0) await this.flush();
   }
 
-  get #writeDelayMs(): number {
-    const { getEchoes, feedGuard } = this.#options;
-    if (getEchoes()?.expectsMore && this.#samples.length === 0) return ECHO_WRITE_DELAY_MS;
-    // A write that is in doubt restarts the attempt, so all pages until then are read in vain.
-    return this.#hasCaughtUp || feedGuard.isInDoubt ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
+  /** Like {@link flush}, but only if so many echoes wait that their lookup may take seconds. */
+  async flushEchoBacklog(): Promise<void> {
+    if (this.#echoCount > MAX_QUICK_ECHOES) await this.flush();
+  }
+
+  get #echoCount(): number {
+    return this.#options.getEchoes()?.count ?? 0;
   }
 
   get #isEnabled(): boolean {

@@ -1,7 +1,7 @@
-// Postpones the comparison of pulled revisions ("echoes") in a push, so that no edit waits for it.
+// Postpones the comparison of pulled revisions ("echoes") in a push, so that edits can go first.
 //
 // The server may have lost any of them since the pull. So each one is looked up before the local
-// checkpoint passes it. If one is missing, the push restarts, and compares everything in order.
+// checkpoint passes it. If one is lost, the push restarts, and compares everything in order.
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
 import { BUILTIN_BATCH_SIZE } from '../options.js';
@@ -10,6 +10,7 @@ import { batchSizeOf } from '../pipeline/read-ahead.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { toDocLeaves } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
 import type { DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
 import { findUnlisted } from '../routes/listed-revisions.js';
 import { confirmLoss, findMissing, MAX_CONFIRMING_READS } from '../routes/lost-revisions.js';
@@ -21,7 +22,13 @@ import { RollbackError } from './restore-detector.js';
 /** Bounds the memory until the next checkpoint. Further echoes are compared at once. */
 const MAX_POSTPONED = 120_000;
 
-/** The revisions of one diff, unless the app has set `batch_size`. */
+/**
+ * In the middle of a backlog, fewer echoes than this point to a slow link. Reading the feed would
+ * then wait behind the downloads, and delay the checkpoint.
+ */
+const MIN_LISTED_IN_BACKLOG = 1_000;
+
+/** The revisions of one diff on the planned route, which divides it further if it has to. */
 const DIFF_SIZE = 1_000;
 
 export interface EchoesOptions {
@@ -53,19 +60,16 @@ export class Echoes {
   readonly #postponed: RevisionRef[] = [];
   /** Where the server's feed starts to list them, if that is known. */
   #since: Seq | undefined;
+  /** The latest one was from the middle of a backlog. */
   #expectsMore = false;
 
   constructor(options: EchoesOptions) {
     this.#options = options;
   }
 
-  get hasUnconfirmed(): boolean {
-    return this.#postponed.length > 0;
-  }
-
-  /** Whether the latest echo was from the middle of a backlog. */
-  get expectsMore(): boolean {
-    return this.#expectsMore;
+  /** The number of revisions that have yet to be looked up. */
+  get count(): number {
+    return this.#postponed.length;
   }
 
   /** Takes over a local change if all its leaves were pulled, and returns whether it has. */
@@ -75,7 +79,7 @@ export class Echoes {
     if (!page || otherPages.includes(undefined)) return false;
     this.#postponed.push(...leaves);
     this.#since ??= page.since;
-    this.#expectsMore = page.hasMore;
+    this.#expectsMore = !page.isLast;
     return true;
   }
 
@@ -88,7 +92,8 @@ export class Echoes {
   takeCheck(): EchoCheck | undefined {
     const { target } = this.#options.context;
     const echoes = [...this.#postponed];
-    const since = this.#since;
+    const prefersDiff = this.#expectsMore && echoes.length < MIN_LISTED_IN_BACKLOG;
+    const since = prefersDiff ? undefined : this.#since;
     this.#since = undefined;
     if (echoes.length === 0) return undefined;
 
@@ -123,17 +128,24 @@ export class Echoes {
     const unlisted = readsFeed ? await findUnlisted(target, echoes, since, signal) : echoes;
     const missing = await this.#findMissing(unlisted);
     const loss = await confirmLoss(target, missing, { isSuspected: true });
-    if (loss === 'purgedOrLost' && this.#werePurged(missing)) return;
+    if (loss === 'purgedOrLost' && (await this.#werePurged(missing))) return;
     if (loss !== 'none') throw new RollbackError(target, { isConfirmed: loss === 'lost' });
     if (missing.length > MAX_CONFIRMING_READS)
       throw new RestartRequiredError('A replica lacks pulled revisions');
   }
 
-  /** A purge must not be undone. But a failed request, or too few purges, point to a restore. */
-  #werePurged(missing: RevisionRef[]): boolean {
-    const { failureCount, purgeCount, initialPurgeCount } = this.#options.context.target;
-    const documentCount = new RevisionSet(missing).documentCount;
-    return failureCount === 0 && documentCount <= purgeCount - initialPurgeCount;
+  /**
+   * Whether everything points to a purge since the pull, which an upload would undo. A purge raises
+   * `update_seq`, whereas a restore lowers it, and comes with an outage.
+   */
+  async #werePurged(missing: RevisionRef[]): Promise<boolean> {
+    const { context, recentPulls } = this.#options;
+    const { failureCount, purgeCount, initialPurgeCount } = context.target;
+    const { documentCount } = new RevisionSet(missing);
+    if (failureCount > 0 || documentCount > purgeCount - initialPurgeCount) return false;
+    const info = await context.target.optionalInfo();
+    const updateSeq = seqNumber(info?.update_seq);
+    return missing.every((leaf) => updateSeq > (recentPulls.pageOf(leaf)?.updateSeq ?? Infinity));
   }
 
   async #findMissing(revisions: RevisionRef[]): Promise<RevisionRef[]> {
@@ -145,7 +157,7 @@ export class Echoes {
       const retryOptions = { signal, log, outages: target.outages, competesWithUploads: true };
       return withRetries(() => findMissing(target, revisions), retryOptions);
     }
-    const size = batchSizeOf(context) ?? DIFF_SIZE;
+    const size = batchSizeOf(context) ?? (target.server ? DIFF_SIZE : BUILTIN_BATCH_SIZE);
     const missing: RevisionRef[] = [];
     for (let start = 0; start < revisions.length; start += size) {
       const rows = revisions.slice(start, start + size).map(toDocLeaves);

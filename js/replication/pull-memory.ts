@@ -23,7 +23,7 @@ export interface PullMemory {
   revisions: PulledRevisions;
 }
 
-/** Adds downloaded revisions to a memory. */
+/** Adds the revisions that a pull is about to download. */
 export type PullRecorder = (downloads: RevisionRef[], page: PulledPage) => void;
 
 /** One for each pair of databases, least recently updated first. */

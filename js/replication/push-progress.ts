@@ -3,8 +3,12 @@
 // A `sync` emits `paused` once both directions have, and apps take that to mean that their edits are
 // uploaded. But the push stays paused while it skips pulled documents, and a fast pull can end before
 // it has reached an edit behind them. PouchDB's push is active for pulled documents too.
+//
+// It also waits for the checkpoint of a large backlog. An app may cancel the sync once it pauses, and
+// the next push would then compare the backlog again, and upload what has been purged by then.
 import type { PouchDatabase } from '../routes/plain/pouch-database.js';
-import { Notifier } from '../util/async.js';
+import { Notifier, whenSettled } from '../util/async.js';
+import type { Checkpointer } from './checkpointer.js';
 
 /** The wait ends if the push makes no progress for this long. A filter may hide the last changes. */
 const MAX_STALL_MS = 500;
@@ -14,13 +18,15 @@ export class PushProgress {
   readonly #changed = new Notifier();
   /** The local sequence that the push has reached, or `undefined` unless it waits for changes. */
   #idleSeq: number | undefined;
+  #checkpointer: Checkpointer | undefined;
 
   constructor(local: PouchDatabase) {
     this.#local = local;
   }
 
   /** Call this when the push waits for changes after `seq`. */
-  markIdle(seq: number): void {
+  markIdle(seq: number, checkpointer: Checkpointer): void {
+    this.#checkpointer = checkpointer;
     this.#idleSeq = seq;
     this.#changed.notifyAll();
   }
@@ -32,11 +38,17 @@ export class PushProgress {
   }
 
   /**
-   * Resolves when the push is active, or has skipped all changes so far.
+   * Resolves when the push is active, or has skipped all changes so far, and has looked up a backlog.
    *
    * @throws if the database fails.
    */
   async waitUntilCurrent(signal: AbortSignal): Promise<void> {
+    await this.#waitUntilRead(signal);
+    // The push reports its own failure.
+    await whenSettled(this.#checkpointer?.flushEchoBacklog());
+  }
+
+  async #waitUntilRead(signal: AbortSignal): Promise<void> {
     if (this.#idleSeq === undefined) return;
     const updateSeq = await this.#local.updateSeq();
     while (this.#idleSeq !== undefined && this.#idleSeq < updateSeq) {

@@ -6,6 +6,7 @@ import type { UploadHints } from '../pipeline/diff-shortcuts.js';
 import type { PullObserver } from '../pipeline/priority-docs.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, DocLeaves, Seq } from '../protocol/types.js';
 import type { ChangesPage } from '../routes/feed/types.js';
 import type { PulledPage } from './pulled-revisions.js';
@@ -18,7 +19,7 @@ export class UploadObserver implements PullObserver {
   /** `undefined` for a pull. */
   readonly #push: PushTracker | undefined;
   readonly #isFiltered: boolean;
-  #page: PulledPage = { since: undefined, hasMore: true };
+  #page: PulledPage = { since: undefined, updateSeq: 0, isLast: false };
   #lastSeq: Seq;
 
   /** @param since - The sequence of the source at which the pass starts. */
@@ -50,7 +51,11 @@ export class UploadObserver implements PullObserver {
 
   /** Call this with each page of the source's feed, but not with retries. */
   afterRead({ lastSeq, pending }: ChangesPage): void {
-    this.#page = { since: this.#isFiltered ? undefined : this.#lastSeq, hasMore: Boolean(pending) };
+    this.#page = {
+      since: this.#isFiltered ? undefined : this.#lastSeq,
+      updateSeq: seqNumber(lastSeq) + (pending ?? 0),
+      isLast: pending === 0,
+    };
     this.#lastSeq = lastSeq;
   }
 

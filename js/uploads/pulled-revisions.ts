@@ -7,8 +7,10 @@ import { hashRevision } from './records.js';
 export interface PulledPage {
   /** The sequence before the page. `undefined` if the feed was filtered. */
   since: Seq | undefined;
-  /** The server has reported further changes. */
-  hasMore: boolean;
+  /** The number of the server's `update_seq` was at least this. */
+  updateSeq: number;
+  /** The server has reported that no change follows. */
+  isLast: boolean;
 }
 
 export class PulledRevisions {

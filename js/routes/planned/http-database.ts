@@ -596,7 +596,7 @@ export class HttpDatabase extends BaseDatabase {
     if (status === 404 && this.#mayCreate) return this.#create();
     const isRefused = status === 401 || (!response.ok && Boolean(getProperty(body, 'error')));
     if (isRefused) throw statusError(context, body, { status });
-    return this.#recordPurgeCount(body);
+    return this.#recordInfo(body);
   }
 
   async #create(): Promise<DatabaseInfo> {
@@ -605,10 +605,10 @@ export class HttpDatabase extends BaseDatabase {
     const deadline = new Deadline({ context, timeoutMs: this.stallTimeoutMs, signal });
     const body = await deadline.run(() => this.pouch.info()).finally(() => deadline.end());
     if (getProperty(body, 'error')) throw statusError(context, body, { status: 404 });
-    return this.#recordPurgeCount(body);
+    return this.#recordInfo(body);
   }
 
-  #recordPurgeCount(body: unknown): DatabaseInfo {
+  #recordInfo(body: unknown): DatabaseInfo {
     const info = parseDatabaseInfo(body);
     this.#latestInfo = info;
     if (info.update_seq !== undefined) this.#probeUrl = this.baseUrl;

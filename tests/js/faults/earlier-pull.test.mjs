@@ -1,4 +1,4 @@
-// Tests that a push skips what an earlier call has pulled, but never a revision that the server lacks.
+// Tests that a push sends no diff for what an earlier call has pulled, but uploads what is lost.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -185,6 +185,14 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       });
     }
 
+    test('compares the notes of a filtered pull despite a limit on bodies', async (t) => {
+      const { couch, url, db } = await setup(t, PouchDB);
+      await db.replicate.from(url, { selector: { _id: { $gt: 'note-00000' } } });
+      const when = ({ bodyJSON }) => Object.keys(bodyJSON ?? {}).length > 100;
+      couch.faults.add({ when, times: Infinity, action: faults.status(413) });
+      assert.equal((await db.replicate.to(url)).status, 'complete');
+    });
+
     test('reads no feed after a filtered pull, but compares its notes', async (t) => {
       const { couch, url, db, listDiffedIds } = await setup(t, PouchDB);
       await db.replicate.from(url, { selector: { _id: { $gt: 'note-00000' } } });
@@ -324,7 +332,7 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
 });
 
 describe('a push after a pull', { timeout: 60_000 }, () => {
-  test('skips the notes of more pulls than a checkpoint has sessions', async (t) => {
+  test('sends no diff for the notes of more pulls than a checkpoint has sessions', async (t) => {
     const { database, url, db, listDiffedIds } = await setup(t, withWasm);
     for (const note of makeDocs(7, NOTE_COUNT)) {
       database.put(note);
@@ -334,7 +342,7 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
     assert.equal(listDiffedIds().length, 0);
   });
 
-  test('skips the notes if the device has pushed before its first pull', async (t) => {
+  test('sends no diff for the notes if the device has pushed before its first pull', async (t) => {
     const { url, db, listDiffedIds } = await setup(t, withWasm);
     await db.replicate.to(url);
     await db.replicate.from(url);
@@ -342,7 +350,7 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
     assert.equal(listDiffedIds().length, 0);
   });
 
-  test('skips the notes of a live sync that was cancelled when it paused', async (t) => {
+  test('sends no diff for the notes of a live sync that was cancelled when it paused', async (t) => {
     const { url, db, listDiffedIds } = await setup(t, withWasm);
     const sync = db.sync(url, { live: true });
     await waitForEvent(sync, 'paused');
@@ -360,7 +368,7 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
     assert.equal(database.leaves('note-00000').length, 2);
   });
 
-  test('compares everything if its checkpoint is only in one database', async (t) => {
+  test('compares everything if its checkpoint is only on the server', async (t) => {
     const { url, db, listDiffedIds } = await setup(t, withWasm);
     await db.replicate.from(url);
     await db.replicate.to(url, { checkpoint: 'target' });

@@ -92,6 +92,15 @@ describe('a lost note is also repaired', { timeout: 60_000 }, () => {
     feed.cancel();
   });
 
+  test('if another one was purged earlier in the same sync', async (t) => {
+    const { database, notes, assertRepaired } = await setup(t, withWasm, 10);
+    const repair = assertRepaired('new');
+    await sleep(SETTLE_MS / 4);
+    database.purge(notes[0]._id);
+    database.put({ _id: 'new' });
+    await repair;
+  });
+
   test('if thousands of echoes follow it', async (t) => {
     const { newestId, assertRepaired } = await setup(t, withWasm, 9_000);
     await assertRepaired(newestId);

@@ -8,7 +8,11 @@ function pull(pairKey, pageCount, rowCount = 10_000) {
   const remember = createPullRecorder(pairKey, '_local/pull');
   for (let since = 0; since < pageCount; since++) {
     const toRevision = (_, index) => ({ id: `note-${since}-${index}`, rev: '1-a' });
-    remember(Array.from({ length: rowCount }, toRevision), { since, hasMore: false });
+    remember(Array.from({ length: rowCount }, toRevision), {
+      since,
+      updateSeq: since,
+      isLast: false,
+    });
   }
 }
 

@@ -381,7 +381,10 @@ export class Database {
    * @param {string} id
    */
   purge(id) {
-    if (this.docs.delete(id)) this.#purgeCount += 1;
+    if (!this.docs.delete(id)) return;
+    this.#purgeCount += 1;
+    // As in CouchDB, a purge also raises `update_seq`.
+    this.seqs[this.shardOf(id)] += 1;
   }
 
   /** Returns an independent database with what a compacted copy of the files would contain. */
