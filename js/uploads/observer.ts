@@ -19,7 +19,7 @@ export class UploadObserver implements PullObserver {
   /** `undefined` for a pull. */
   readonly #push: PushTracker | undefined;
   readonly #isFiltered: boolean;
-  #page: PulledPage = { since: undefined, updateSeq: 0, isLast: false };
+  #page: PulledPage = { since: undefined, updateSeq: undefined, isLast: false };
   #lastSeq: Seq;
 
   /** @param since - The sequence of the source at which the pass starts. */

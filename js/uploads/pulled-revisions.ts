@@ -7,8 +7,8 @@ import { hashRevision } from './records.js';
 export interface PulledPage {
   /** The sequence before the page. `undefined` if the feed was filtered. */
   since: Seq | undefined;
-  /** The number of the server's `update_seq` was at least this. */
-  updateSeq: number;
+  /** The number of the server's `update_seq` was at least this. `undefined` before the first page. */
+  updateSeq: number | undefined;
   /** The server has reported that no change follows. */
   isLast: boolean;
 }

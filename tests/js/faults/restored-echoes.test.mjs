@@ -85,6 +85,15 @@ describe('a lost note is also repaired', { timeout: 60_000 }, () => {
     await assertRepaired(newestId, { fastSync: { first: { doc_ids: [newestId] } } });
   });
 
+  test('if it was written before the feed responded, and the number of purges has risen', async (t) => {
+    const { couch, database, newestId, assertRepaired } = await setup(t, withWasm, 10);
+    const countPurges = () => (database.docs.has(newestId) ? 0 : 1);
+    const action = faults.mapJson((info) => ({ ...info, purge_seq: countPurges() }));
+    couch.faults.add({ when: { method: 'GET', path: /_changes/ }, action: faults.delay(1_000) });
+    couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action });
+    await assertRepaired(newestId, { fastSync: { first: { doc_ids: [newestId] } } });
+  });
+
   test('if another one was purged at the same time', async (t) => {
     const { database, db, notes, newestId, assertRepaired } = await setup(t, withWasm, 10);
     const feed = db.changes({ live: true }).once('change', () => database.purge(notes[0]._id));
