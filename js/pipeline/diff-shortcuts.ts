@@ -54,7 +54,7 @@ export class DiffShortcuts {
     this.#hints = hints;
   }
 
-  /** Call this at the end of the feed, when the two databases have been compared up to there. */
+  /** Call this at the end of the feed, when all changes but the echoes have been compared. */
   markCaughtUp(): void {
     const { uploads, echoes } = this.#hints;
     this.#hints = { uploads, echoes, hasRunBefore: true };

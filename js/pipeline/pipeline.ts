@@ -84,8 +84,8 @@ export interface NextBatchCallbacks {
    */
   onIdle?: (error: unknown) => void;
   /**
-   * Is called if the changes up to `seq` need no work, because they were filtered out or are
-   * echoes.
+   * Is called if the changes up to `seq` need no batch, because they were filtered out, or
+   * postponed as echoes.
    */
   onSkipped?: (seq: Seq) => Promise<void>;
 }
@@ -318,7 +318,7 @@ export class Pipeline {
     );
   }
 
-  /** Removes the changes that are superseded or pulled. */
+  /** Removes superseded changes, and postpones echoes. */
   #selectRelevant(page: FeedPage): ChangesPage {
     const changes = page.changes.map(toChange);
     if (this.#context.source.isRemote) return { ...page, changes };

@@ -108,7 +108,7 @@ export class Attempt implements PushAttempt {
   }
 
   flushCheckpoint(): Promise<void> {
-    return this.#checkpointer.flushSamples();
+    return this.#checkpointer.flushUncovered();
   }
 
   /** Ends all backoffs, and checks the feed for changes at once. */
@@ -338,7 +338,8 @@ export class Attempt implements PushAttempt {
   }
 
   /**
-   * Records that every change up to `seq` is written, denied, deferred, or queued for a retry.
+   * Records that every change up to `seq` is written, denied, deferred, queued for a retry, or
+   * postponed as an echo.
    *
    * @param changes - The changes that were processed since the last call.
    */

@@ -1,6 +1,6 @@
-// Writes the position of one attempt to both databases, in the background. A checkpoint may lag
-// behind the documents, but is never ahead of them. Each write also checks that the database was
-// not restored.
+// Writes the position of one attempt to both databases, in the background. The position at which a
+// replication resumes may lag behind the documents, but is never ahead of them. Each write also
+// checks that the database was not restored.
 import { isLocal, isPlainRemote, type Database } from '../routes/choose-route.js';
 import type { PouchDatabase } from '../routes/plain/pouch-database.js';
 import type { Sample } from '../routes/write-tally.js';
@@ -305,7 +305,7 @@ export class Checkpointer {
   }
 
   /** Like {@link flush}, but only if the target has revisions that no checkpoint covers yet. */
-  async flushSamples(): Promise<void> {
+  async flushUncovered(): Promise<void> {
     if (this.#samples.length > 0 || this.#echoCount > 0) await this.flush();
   }
 
@@ -448,7 +448,7 @@ export class Checkpointer {
   }
 
   /**
-   * Writes the target's document, and checks the samples.
+   * Writes the target's document, checks the samples, and starts a small lookup of echoes.
    *
    * A replication resumes at the earlier of the two checkpoints. So if a local source keeps one, it
    * is safe to check the samples alongside the write, which saves a round trip. Otherwise, they

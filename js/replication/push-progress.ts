@@ -1,8 +1,8 @@
 // Lets the pull of a live `sync` wait until the push has read the local changes so far.
 //
 // A `sync` emits `paused` once both directions have, and apps take that to mean that their edits are
-// uploaded. But the push stays paused while it skips pulled documents, and a fast pull can end before
-// it has reached an edit behind them. PouchDB's push is active for pulled documents too.
+// uploaded. But the push stays paused while it reads past pulled documents, and a fast pull can end
+// before it has reached an edit behind them. PouchDB's push is active for pulled documents too.
 //
 // It also waits for the checkpoint of a large backlog. An app may cancel the sync once it pauses, and
 // the next push would then compare the backlog again, and upload what has been purged by then.
@@ -38,7 +38,7 @@ export class PushProgress {
   }
 
   /**
-   * Resolves when the push is active, or has skipped all changes so far, and has looked up a backlog.
+   * Resolves when the push is active, or has read all changes so far, and has looked up a backlog.
    *
    * @throws if the database fails.
    */

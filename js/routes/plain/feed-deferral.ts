@@ -13,7 +13,7 @@ const POLL_INTERVAL_MS = 500;
 /** An edit has to wait until the deferred changes are read, which takes a fraction of this time. */
 const MAX_DEFERRAL_MS = 10_000;
 
-/** With more changes, the push would no longer recognize them as pulled (`RemoteState`). */
+/** With more changes, the push would no longer recognize them as pulled (`MAX_RECENT_PULLS`). */
 const MAX_DEFERRED_CHANGES = 10_000;
 
 export class FeedDeferral {

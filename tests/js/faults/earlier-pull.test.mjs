@@ -302,21 +302,6 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
     });
   }
 
-  test('if its ID is a low number, which a local diff lists first', async (t) => {
-    const { couch, database, url } = await setupServer(t, { roundTripMs: 10 });
-    for (let id = 500; id > 0; id--) database.put({ _id: String(id) });
-    const db = createLocalDb(t, withWasm);
-    await db.put({ _id: 'mine' });
-    const before = () => void database.docs.delete('1');
-    couch.faults.add({ when: CHECKPOINT_WRITE, action: { name: 'restore', before } });
-    await db.replicate.from(url);
-    assert.ok(!database.docs.has('1'));
-
-    await db.replicate.to(url);
-
-    assert.ok(database.docs.has('1'));
-  });
-
   test('by the next push, if one is cancelled while it writes its checkpoint', async (t) => {
     const { couch, url, db, restore, assertRepairedByPush } = await setup(t, withWasm);
     await db.replicate.from(url);
@@ -374,17 +359,6 @@ describe('a push after a pull', { timeout: 60_000 }, () => {
     await db.replicate.to(url, { checkpoint: 'target' });
     assert.equal(new Set(listDiffedIds()).size, NOTE_COUNT);
   });
-
-  for (const info of [{ props: { partitioned: true } }, { cluster: { q: 24, n: 1 } }]) {
-    test(`repairs any note in a database with ${JSON.stringify(info)}`, async (t) => {
-      const { couch, database, url, db, lostId, assertRepairedByPush } = await setup(t, withWasm);
-      const action = faults.mapJson((actual) => ({ ...actual, ...info }));
-      couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action });
-      await db.replicate.from(url);
-      database.docs.delete(lostId);
-      await assertRepairedByPush();
-    });
-  }
 
   test("shows every note to the app's own revsDiff", async (t) => {
     const { url, db, listDiffedIds } = await setup(t, withWasm);

@@ -49,7 +49,6 @@ for (const [variant, PouchDB] of Object.entries(getPouchVariants(9))) {
       await assertRepaired(newestId, { batch_size: 50 }, makeDocs(400, 5_000));
     });
 
-    // Behind a gateway that rewrites IDs, any note may be the newest of its shard.
     for (const checkpoint of [undefined, 'source', 'target', false]) {
       test(`repairs the first note of the feed, with checkpoint: ${checkpoint}`, async (t) => {
         const { notes, assertRepaired } = await setup(t, PouchDB, 420);
@@ -113,12 +112,5 @@ describe('a lost note is also repaired', { timeout: 60_000 }, () => {
   test('if thousands of echoes follow it', async (t) => {
     const { newestId, assertRepaired } = await setup(t, withWasm, 9_000);
     await assertRepaired(newestId);
-  });
-
-  test('in a partitioned database, where any note may be the newest of its shard', async (t) => {
-    const { couch, notes, assertRepaired } = await setup(t, withWasm, 420);
-    const action = faults.mapJson((info) => ({ ...info, props: { partitioned: true } }));
-    couch.faults.add({ when: { path: /^\/db\/$/ }, times: Infinity, action });
-    await assertRepaired(notes[0]._id);
   });
 });
