@@ -13,7 +13,7 @@ import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, Seq } from '../protocol/types.js';
 import type { PushAttempt } from '../status/upload-counter.js';
 import type { UploadObserver } from '../uploads/observer.js';
-import { throwIfAborted } from '../util/async.js';
+import { awaitLater, throwIfAborted } from '../util/async.js';
 import type { Checkpointer } from './checkpointer.js';
 import type { Direction } from './direction.js';
 import type { FeedGuard } from './feed-guard.js';
@@ -68,6 +68,8 @@ export class Attempt implements PushAttempt {
   /** Whether the current batch has sent documents to the target. */
   #hasBatchWritten = false;
   #hasReachedEnd = false;
+  /** In the pull of a live `sync`, resolves when the push's checkpoint covers the backlog. */
+  #pushCheckpoint: Promise<void> | undefined;
 
   constructor(parts: AttemptParts) {
     this.since = parts.since;
@@ -136,6 +138,11 @@ export class Attempt implements PushAttempt {
     return this.#direction.stages.retryQueue.blocksCheckpoint;
   }
 
+  /** Whether the next checkpoint includes a lookup, which the edits of a live push must not wait for. */
+  get #continuesDuringCheckpoint(): boolean {
+    return isLive(this.#direction.context.options) && this.#checkpointer.hasEchoes;
+  }
+
   /** @throws if the attempt has ended. */
   #currentBatch(): Batch {
     throwIfAborted(this.#signal);
@@ -163,7 +170,7 @@ export class Attempt implements PushAttempt {
     }
     this.#reportIdlePush();
     this.#batch = await this.#pipeline.nextBatch({
-      onIdle: isCaughtUp ? this.#callbacks.onIdle : undefined,
+      onIdle: isCaughtUp ? (error) => void awaitLater(this.#reportIdle(error)) : undefined,
       onSkipped: (seq) => this.#skipChanges(seq),
     });
     this.#hasBatchWritten = false;
@@ -172,6 +179,17 @@ export class Attempt implements PushAttempt {
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
     if (origin === 'feed') progress.startBatch(page.changes, await this.#countChangesAfter(page));
     return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
+  }
+
+  /**
+   * Delays `paused` until a checkpoint covers the echoes, but lets the next batch start meanwhile.
+   *
+   * @throws if that checkpoint fails, which the checkpointer reports.
+   */
+  async #reportIdle(error: unknown): Promise<void> {
+    const lastBatch = this.#batch;
+    if (!error) await (this.#pushCheckpoint ?? this.#checkpointer.flushEchoes());
+    if (this.#batch === lastBatch) this.#callbacks.onIdle(error);
   }
 
   /** @throws if another tab is already downloading the changes, which ends this attempt. */
@@ -284,7 +302,7 @@ export class Attempt implements PushAttempt {
   }
 
   async #finishBatch(isUrgent: boolean): Promise<TaskResult> {
-    const { context, isPush, feedDeferral } = this.#direction;
+    const { context, isPush } = this.#direction;
     const batch = this.#currentBatch();
     const { changes, lastSeq, isEnd, pending } = batch.page;
     if (batch.origin === 'feed') this.#direction.activeTask.advance(changes.length);
@@ -296,10 +314,11 @@ export class Attempt implements PushAttempt {
     await this.#advance(lastSeq, changes, { isUrgent });
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
     const confirmation = isCaughtUp ? this.#observer?.caughtUp() : undefined;
-    if (isEnd && !isPush) feedDeferral?.end();
-    if (isEnd || this.#mustAwaitCheckpoint(changes)) await this.#checkpointer.flush();
+    const pushWait = isEnd && !isPush ? awaitLater(this.#waitForPush()) : undefined;
+    const awaitsCheckpoint = isEnd && !this.#continuesDuringCheckpoint;
+    if (awaitsCheckpoint || this.#mustAwaitCheckpoint(changes)) await this.#checkpointer.flush();
     await confirmation;
-    if (isEnd && !isPush) await this.#waitForPush();
+    await pushWait;
     if (isCaughtUp) await this.#finishCatchingUp();
     if (isEnd) {
       this.#hasReachedEnd = true;
@@ -313,8 +332,11 @@ export class Attempt implements PushAttempt {
   /** Keeps a pull from pausing while the push is still reading past the pulled documents. */
   async #waitForPush(): Promise<void> {
     const { context, feedDeferral, pushProgress } = this.#direction;
+    feedDeferral?.end();
     await feedDeferral?.yieldToPush();
-    if (context.stats.docsWritten > 0) await pushProgress?.waitUntilCurrent(this.#signal);
+    if (!pushProgress || context.stats.docsWritten === 0) return;
+    await pushProgress.waitUntilCurrent(this.#signal);
+    this.#pushCheckpoint = pushProgress.flushEchoes();
   }
 
   /** Whether the next batch has to wait for the checkpoint of these changes, as in PouchDB. */
@@ -333,8 +355,13 @@ export class Attempt implements PushAttempt {
   async #finishCatchingUp(): Promise<void> {
     const { catchUpLock, name } = this.#direction;
     if (!catchUpLock?.isCatchingUp(name) || this.hasDeferred) return;
-    await this.#checkpointer.flush();
-    if (!this.#signal.aborted) catchUpLock.markCaughtUp(name);
+    const isAwaited = !this.#continuesDuringCheckpoint;
+    const finish = async () => {
+      await this.#checkpointer.flush({ isAwaited });
+      if (!this.#signal.aborted) catchUpLock.markCaughtUp(name);
+    };
+    const finishing = awaitLater(finish());
+    if (isAwaited) await finishing;
   }
 
   /**

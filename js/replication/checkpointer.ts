@@ -36,9 +36,6 @@ const WRITE_INTERVAL_MS = 1_000;
 /** The minimum delay after the backlog. It lets the changes of one write share a checkpoint. */
 const PROMPT_WRITE_DELAY_MS = 200;
 
-/** This many echoes are looked up within about a second, even on a slow link. */
-const MAX_QUICK_ECHOES = 1_000;
-
 /**
  * How long the plain route waits for a checkpoint after its attempt has ended. PouchDB's requests
  * have no timeout, so one that hangs would block `cancel()`, later attempts and other tabs.
@@ -145,6 +142,11 @@ export class Checkpointer {
 
   get isWriting(): boolean {
     return this.#pendingWrites !== undefined;
+  }
+
+  /** Whether a checkpoint has yet to look up pulled revisions. */
+  get hasEchoes(): boolean {
+    return this.#options.getEchoes()?.isEmpty === false;
   }
 
   /** Why the last checkpoint of a local source could not be written, if it could not. */
@@ -293,12 +295,13 @@ export class Checkpointer {
   /**
    * Writes a scheduled checkpoint now, and waits for it.
    *
+   * @param isAwaited - False if the replication may upload meanwhile.
    * @throws The error of a failed write.
    */
-  async flush(): Promise<void> {
+  async flush({ isAwaited = true } = {}): Promise<void> {
     if (this.#scheduled) {
       this.#scheduled.dueAt = 'now';
-      this.#scheduled.isAwaited = true;
+      this.#scheduled.isAwaited ||= isAwaited;
     }
     this.#rescheduled.notifyAll();
     await this.#pendingWrites;
@@ -306,16 +309,12 @@ export class Checkpointer {
 
   /** Like {@link flush}, but only if the target has revisions that no checkpoint covers yet. */
   async flushUncovered(): Promise<void> {
-    if (this.#samples.length > 0 || this.#echoCount > 0) await this.flush();
+    if (this.#samples.length > 0 || this.hasEchoes) await this.flush();
   }
 
-  /** Like {@link flush}, but only if so many echoes wait that their lookup may take seconds. */
-  async flushEchoBacklog(): Promise<void> {
-    if (this.#echoCount > MAX_QUICK_ECHOES) await this.flush();
-  }
-
-  get #echoCount(): number {
-    return this.#options.getEchoes()?.count ?? 0;
+  /** Like {@link flush}, but only if there are echoes, and without holding back uploads. */
+  async flushEchoes(): Promise<void> {
+    if (this.hasEchoes) await this.flush({ isAwaited: false });
   }
 
   get #isEnabled(): boolean {

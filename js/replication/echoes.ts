@@ -67,9 +67,9 @@ export class Echoes {
     this.#options = options;
   }
 
-  /** The number of revisions that have yet to be looked up. */
-  get count(): number {
-    return this.#postponed.length;
+  /** Whether no revision has yet to be looked up. */
+  get isEmpty(): boolean {
+    return this.#postponed.length === 0;
   }
 
   /** Takes over a local change if all its leaves were pulled, and returns whether it has. */

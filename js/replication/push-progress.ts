@@ -4,8 +4,8 @@
 // uploaded. But the push stays paused while it reads past pulled documents, and a fast pull can end
 // before it has reached an edit behind them. PouchDB's push is active for pulled documents too.
 //
-// It also waits for the checkpoint of a large backlog. An app may cancel the sync once it pauses, and
-// the next push would then compare the backlog again, and upload what has been purged by then.
+// The first `paused` also waits for the push's checkpoint. An app may cancel the sync then, and the
+// next push would compare the pulled documents again, and upload those that have been purged since.
 import type { PouchDatabase } from '../routes/plain/pouch-database.js';
 import { Notifier, whenSettled } from '../util/async.js';
 import type { Checkpointer } from './checkpointer.js';
@@ -37,18 +37,17 @@ export class PushProgress {
     this.#changed.notifyAll();
   }
 
+  /** Resolves when a checkpoint covers the echoes so far. The push reports its own failure. */
+  flushEchoes(): Promise<void> {
+    return whenSettled(this.#checkpointer?.flushEchoes());
+  }
+
   /**
-   * Resolves when the push is active, or has read all changes so far, and has looked up a backlog.
+   * Resolves when the push is active, or has read all changes so far.
    *
    * @throws if the database fails.
    */
   async waitUntilCurrent(signal: AbortSignal): Promise<void> {
-    await this.#waitUntilRead(signal);
-    // The push reports its own failure.
-    await whenSettled(this.#checkpointer?.flushEchoBacklog());
-  }
-
-  async #waitUntilRead(signal: AbortSignal): Promise<void> {
     if (this.#idleSeq === undefined) return;
     const updateSeq = await this.#local.updateSeq();
     while (this.#idleSeq !== undefined && this.#idleSeq < updateSeq) {
