@@ -1,6 +1,7 @@
 // The state of one direction of a replication that outlives its attempts.
 import type { FeedDeferral } from '../routes/plain/feed-deferral.js';
 import { isPlainRemote, type Database } from '../routes/choose-route.js';
+import { builtinReadSize } from '../options.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import { isLive, type BuiltinReplication, type ReplicateOptions } from '../pouchdb/internals.js';
@@ -144,7 +145,8 @@ export class Direction {
       retriesInBackground: isLive(options) && Boolean(options.retry),
       onWritten: (revisions) => this.hooks.onPresent(revisions),
     });
-    return { context, stages, restoreDetector: new RestoreDetector(target) };
+    const restoreDetector = new RestoreDetector(target, builtinReadSize(options.batch_size));
+    return { context, stages, restoreDetector };
   }
 
   get isPush(): boolean {

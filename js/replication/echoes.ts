@@ -4,7 +4,7 @@
 // checkpoint passes it. If one is lost, the push restarts, and compares everything in order.
 import { RestartRequiredError } from '../errors.js';
 import { withRetries } from '../http/retry.js';
-import { BUILTIN_BATCH_SIZE } from '../options.js';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { batchSizeOf } from '../pipeline/read-ahead.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
@@ -90,7 +90,7 @@ export class Echoes {
 
   /** Returns the check of all echoes so far, if there are any. Finish the previous one first. */
   takeCheck(): EchoCheck | undefined {
-    const { target } = this.#options.context;
+    const { target, options } = this.#options.context;
     const echoes = [...this.#postponed];
     const prefersDiff = this.#expectsMore && echoes.length < MIN_LISTED_IN_BACKLOG;
     const since = prefersDiff ? undefined : this.#since;
@@ -101,7 +101,7 @@ export class Echoes {
     let earlyCheck: Promise<void> | undefined;
     return {
       startIfSmall: () => {
-        if (echoes.length <= BUILTIN_BATCH_SIZE)
+        if (echoes.length <= builtinReadSize(options.batch_size))
           earlyCheck ??= awaitLater(this.#check(echoes, since));
       },
       finish: async () => {
@@ -150,9 +150,9 @@ export class Echoes {
 
   async #findMissing(revisions: RevisionRef[]): Promise<RevisionRef[]> {
     const { context, diff, signal } = this.#options;
-    const { target, log } = context;
+    const { target, options, log } = context;
     if (revisions.length === 0) return [];
-    if (revisions.length <= BUILTIN_BATCH_SIZE) {
+    if (revisions.length <= builtinReadSize(options.batch_size)) {
       // Unlike a diff, this is still sent for the final checkpoint of an attempt that has ended.
       const retryOptions = { signal, log, outages: target.outages, competesWithUploads: true };
       return withRetries(() => findMissing(target, revisions), retryOptions);

@@ -26,9 +26,6 @@ import type { CheckpointLog } from './checkpoint-log.js';
  */
 const SAMPLE_INTERVAL = 50;
 
-/** The size of PouchDB's own `_revs_diff` requests, which every usable server accepts. */
-const SAMPLES_PER_REQUEST = 100;
-
 /**
  * If a check fails more often in a row, its reads are probably stale because of a cache. It is then
  * ignored until it passes again. PouchDB never makes these checks. The lookup after a failed request
@@ -55,11 +52,14 @@ export class RollbackError extends RestartRequiredError {
 /** Lives as long as the replication, because it counts failed checks across attempts. */
 export class RestoreDetector {
   readonly #target: Database;
+  readonly #samplesPerRequest: number;
   /** Consecutive failures of each check. */
   readonly #failuresByCheck = new Map<Check, number>();
 
-  constructor(target: Database) {
+  /** @param samplesPerRequest - The size of PouchDB's own `_revs_diff`, which a usable server accepts. */
+  constructor(target: Database, samplesPerRequest: number) {
     this.#target = target;
+    this.#samplesPerRequest = samplesPerRequest;
   }
 
   /**
@@ -125,13 +125,13 @@ export class RestoreDetector {
 
   /** PouchDB would compare these revisions, and upload even one that was purged. */
   async #checkAll(samples: Sample[], signal: AbortSignal): Promise<void> {
-    const loss = await findFirstLoss(this.#target, samples, { isSuspected: true }, signal);
+    const loss = await this.#findFirstLoss(this.#target, samples, { isSuspected: true }, signal);
     if (loss !== 'none') throw new RollbackError(this.#target, { isConfirmed: loss === 'lost' });
   }
 
   async #checkRoutinely(samples: Sample[], signal: AbortSignal): Promise<void> {
     if (samples.length === 0) return;
-    const loss = await findFirstLoss(this.#target, samples, { isSuspected: false }, signal);
+    const loss = await this.#findFirstLoss(this.#target, samples, { isSuspected: false }, signal);
     this.#handleLookup('samples', this.#target, loss);
   }
 
@@ -139,7 +139,7 @@ export class RestoreDetector {
   async #checkRecent(log: CheckpointLog, signal: AbortSignal): Promise<void> {
     const { database, recentRevisions } = log;
     if (recentRevisions.length === 0) return;
-    const lookup = findFirstLoss(database, recentRevisions, { isSuspected: true }, signal);
+    const lookup = this.#findFirstLoss(database, recentRevisions, { isSuspected: true }, signal);
     const loss = await lookup.catch((error: unknown): Loss => {
       if (signal.aborted || mayBeOutage(error) || isThrottled(error)) throw error;
       // A gateway may deny the request to a user who only pulls.
@@ -147,6 +147,22 @@ export class RestoreDetector {
       return 'none';
     });
     this.#handleLookup('recent', database, loss);
+  }
+
+  async #findFirstLoss(
+    database: Database,
+    samples: Sample[],
+    options: LossOptions,
+    signal: AbortSignal,
+  ): Promise<Loss> {
+    const { log, outages } = database;
+    const retryOptions = { signal, log, outages, competesWithUploads: true };
+    for (let start = 0; start < samples.length; start += this.#samplesPerRequest) {
+      const batch = samples.slice(start, start + this.#samplesPerRequest);
+      const loss = await withRetries(() => findLoss(database, batch, options), retryOptions);
+      if (loss !== 'none') return loss;
+    }
+    return 'none';
   }
 
   /** @throws {RollbackError} if revisions are lost, and the check is still credible. */
@@ -167,22 +183,6 @@ export class RestoreDetector {
       this.#target.log.warn('Ignoring a check for a restore, because reads seem to be cached');
     return isCredible;
   }
-}
-
-async function findFirstLoss(
-  database: Database,
-  samples: Sample[],
-  options: LossOptions,
-  signal: AbortSignal,
-): Promise<Loss> {
-  const { log, outages } = database;
-  const retryOptions = { signal, log, outages, competesWithUploads: true };
-  for (let start = 0; start < samples.length; start += SAMPLES_PER_REQUEST) {
-    const batch = samples.slice(start, start + SAMPLES_PER_REQUEST);
-    const loss = await withRetries(() => findLoss(database, batch, options), retryOptions);
-    if (loss !== 'none') return loss;
-  }
-  return 'none';
 }
 
 /** Returns the samples that are looked up although no request has failed. */

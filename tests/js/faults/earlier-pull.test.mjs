@@ -193,6 +193,27 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       assert.equal((await db.replicate.to(url)).status, 'complete');
     });
 
+    for (const hasFailure of [false, true]) {
+      test(`looks up at most batch_size notes at once, after a failure: ${hasFailure}`, async (t) => {
+        const { couch, url } = await setupServer(t, { docs: 90, roundTripMs: 10 });
+        const db = createLocalDb(t, PouchDB);
+        const when = ({ bodyJSON }) => Object.keys(bodyJSON ?? {}).length > 25;
+        const limit = couch.faults.add({ when, times: Infinity, action: faults.status(413) });
+        const options = { batch_size: 25, live: true, retry: true };
+        if (hasFailure) {
+          await db.replicate.from(url);
+          couch.faults.add({ when: { path: /_revs_diff/ }, action: faults.status(503) });
+        }
+
+        const sync = db.sync(url, options);
+        await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+        sync.cancel();
+        await sync;
+
+        assert.equal(limit.hits, 0);
+      });
+    }
+
     test('reads no feed after a filtered pull, but compares its notes', async (t) => {
       const { couch, url, db, listDiffedIds } = await setup(t, PouchDB);
       await db.replicate.from(url, { selector: { _id: { $gt: 'note-00000' } } });
