@@ -29,7 +29,7 @@ pub enum Health {
     Down,
 }
 
-/// A group of errors that call for the same reaction. `classifyError` in `js/http/retry-policy.ts`
+/// A group of errors that call for the same reaction. `classifyError` in `js/http/error-classes.ts`
 /// assigns them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorClass {

@@ -2,8 +2,8 @@
 // module that imports the engine's code, and the React Native build replaces it.
 import { gzippedBase64 } from '../../pkg/engine-bytes.js';
 import { createBindings, type Bindings, type Engine } from '../../pkg/engine.js';
-import { messageOf } from '../errors.js';
-import { Log } from '../log.js';
+import { messageOf } from '../core/errors.js';
+import { Log } from '../core/log.js';
 import { base64ToBytes, getTextCodecs } from '../platform/binary.js';
 import { hasWebAssembly, isNodeBuild } from '../platform/environment.js';
 import { gunzip } from '../platform/gzip.js';

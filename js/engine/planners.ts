@@ -1,7 +1,7 @@
 // Holds the planner of each remote database. It lives as long as the app's PouchDB instance, so all
 // replications through that instance share what it has learned about the link.
 import type { Clock, Engine } from '../../pkg/engine.js';
-import { RestartRequiredError } from '../errors.js';
+import { RestartRequiredError } from '../core/errors.js';
 import { startTimeout } from '../platform/timers.js';
 import { getLoadedEngine } from './load-engine.js';
 import { onTrap } from './trap-guard.js';

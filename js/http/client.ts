@@ -1,8 +1,8 @@
 // The HTTP client of one remote database. It is installed as the `fetch` of a PouchDB adapter.
-import { abortedError, type RequestContext } from '../errors.js';
+import { abortedError, type RequestContext } from '../core/errors.js';
 import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
-import type { StatsCollector } from '../stats.js';
+import type { StatsCollector } from '../core/stats.js';
 import { createAbortController, onAbort, whenSettled } from '../util/async.js';
 import { CutoffError, streamText } from './body.js';
 import { BufferedResponse } from './buffered-response.js';

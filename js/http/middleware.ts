@@ -1,5 +1,5 @@
 // Steps of the HTTP client. Each takes the function that sends a request, and returns another one.
-import { isWrongPassword } from '../errors.js';
+import { isWrongPassword } from '../core/errors.js';
 import { readText, responseError } from './body.js';
 import { BufferedResponse } from './buffered-response.js';
 import type { LockoutGuard } from './lockout-guard.js';

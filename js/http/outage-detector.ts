@@ -1,10 +1,10 @@
 // Notices that a server is down while requests to it are still being retried. A download falls back
 // in several steps, each with its own retries and timeouts, which together can take minutes.
-import { requestError, type RequestContext } from '../errors.js';
+import { requestError, type RequestContext } from '../core/errors.js';
 import { startTimeout } from '../platform/timers.js';
 import { sleep } from '../util/async.js';
 import { hasQueueMovedSince } from './deadline.js';
-import { MAX_RETRY_DELAY_MS, retryAfterOf } from './retry-policy.js';
+import { MAX_RETRY_DELAY_MS, retryAfterOf } from './error-classes.js';
 import type { HttpResponse } from './types.js';
 
 /** The server is probed once it has been silent for this share of the `stallTimeout` option. */

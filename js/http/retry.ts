@@ -1,6 +1,6 @@
 // Retries a request that cannot be split. The planner retries those for lists of documents.
-import { hasStatus } from '../errors.js';
-import type { Log } from '../log.js';
+import { hasStatus } from '../core/errors.js';
+import type { Log } from '../core/log.js';
 import { sleep } from '../util/async.js';
 import type { OutageDetector } from './outage-detector.js';
 import {
@@ -9,7 +9,7 @@ import {
   MAX_RETRY_DELAY_MS,
   MAX_TRIES,
   retryDelay,
-} from './retry-policy.js';
+} from './error-classes.js';
 
 export interface FailedTry {
   error: unknown;

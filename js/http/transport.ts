@@ -1,11 +1,11 @@
 // The lowest layer of the HTTP client. It sends one request with the app's `fetch` if there is one,
 // otherwise with PouchDB's `fetch` in Node, and with the global `fetch` elsewhere.
-import { inspectError, networkError, type RequestContext } from '../errors.js';
+import { inspectError, networkError, type RequestContext } from '../core/errors.js';
 import { isNodeBuild } from '../platform/environment.js';
 import { canStreamText } from './body.js';
 import { closeIdleConnections, getAgentSelector } from './node-agent.js';
 import { isGlobalFetchReplaced, isRebuiltResponse } from './replaced-fetch.js';
-import { markAsNetworkError } from './retry-policy.js';
+import { markAsNetworkError } from './error-classes.js';
 import type { Fetch, FetchInit, HttpResponse, RequestSettings } from './types.js';
 
 type AbortableInit = FetchInit & { signal: AbortSignal };

@@ -1,6 +1,6 @@
 // What the stages of a pipeline have in common.
-import type { TransferSettings } from '../routes/transfer.js';
-import type { FetcherContext } from '../routes/download/types.js';
+import type { TransferSettings } from '../databases/common/transfer.js';
+import type { FetcherContext } from '../databases/common/downloader.js';
 
 /** One direction of a replication, on one route. */
 export interface TransferContext extends FetcherContext, TransferSettings {

@@ -4,11 +4,14 @@
 //
 // Unlike in PouchDB, the new leaf has to pass the filter, because the edit may have made it private.
 import pMap from 'p-map';
-import { PageQuery } from '../routes/plain/page-query.js';
-import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from '../routes/plain/pouch-database.js';
-import { missingOf, toResult } from '../routes/download/results.js';
-import type { FetchResult, Undelivered } from '../routes/download/types.js';
-import { BUILTIN_BATCH_SIZE } from '../options.js';
+import { PageQuery } from '../databases/pouch/page-query.js';
+import {
+  MAX_CONCURRENT_TREE_READS,
+  type PouchDatabase,
+} from '../databases/pouch/pouch-database.js';
+import { missingOf, toResult } from '../databases/common/fetch-results.js';
+import type { FetchResult, Undelivered } from '../databases/common/downloader.js';
+import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import { matchByDocument } from '../protocol/bulk-get.js';
 import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';
 import { RevisionSet } from '../protocol/revision-set.js';

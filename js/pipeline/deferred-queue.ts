@@ -4,7 +4,7 @@ import { findEarlyLeaves, otherBranchesOf, type WaitingLeaf } from '../protocol/
 import { historyOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
-import type { LackingFiles } from '../progress.js';
+import type { LackingFiles } from '../core/progress.js';
 
 export interface DeferredRevision extends WaitingLeaf, Pick<LackingFiles, 'files'> {
   /** The sequence of the change that listed the revision. */

@@ -6,8 +6,8 @@
 //
 // A local database gets all files that have arrived since its last write. PouchDB hashes a `Blob` in
 // small asynchronous steps (`binaryMd5` in pouchdb-md5), which only overlap within one write.
-import { builtinReadSize } from '../options.js';
-import { totalBytesOf } from '../progress.js';
+import { builtinReadSize } from '../core/options.js';
+import { totalBytesOf } from '../core/progress.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import {
   findEarlyLeaves,
@@ -20,11 +20,11 @@ import { RevisionSet } from '../protocol/revision-set.js';
 import { descendsFrom, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef } from '../protocol/types.js';
-import { hasRevisionTrees } from '../routes/choose-route.js';
-import { createDownloader } from '../routes/download/create-downloader.js';
-import { maxBufferBytesOf } from '../routes/download/read-sizer.js';
-import { mergeResults } from '../routes/download/results.js';
-import type { Downloader, FetchJob, FetchResult, Refresh } from '../routes/download/types.js';
+import { hasRevisionTrees } from '../databases/open.js';
+import { createDownloader } from '../databases/common/create-downloader.js';
+import { maxBufferBytesOf } from '../databases/common/read-sizer.js';
+import { mergeResults } from '../databases/common/fetch-results.js';
+import type { Downloader, FetchJob, FetchResult, Refresh } from '../databases/common/downloader.js';
 import { Notifier, throwIfAborted } from '../util/async.js';
 import type { TransferContext } from './context.js';
 import { CurrentLeaves } from './current-leaves.js';

@@ -2,7 +2,7 @@
 // target is sent revisions that it already has, and ignores them.
 //
 // The comparison of pulled revisions is only postponed. See replication/echoes.ts.
-import { messageOf } from '../errors.js';
+import { messageOf } from '../core/errors.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
 import type { RevisionSet } from '../protocol/revision-set.js';

@@ -1,25 +1,25 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
-import type { FeedDeferral } from '../routes/plain/feed-deferral.js';
-import type { Interruption } from '../routes/planned/feed/http-reader.js';
-import { openFeed } from '../routes/feed/open-feed.js';
-import { FIRST_PAGE_ROWS } from '../routes/planned/feed/page-sizer.js';
-import type { ChangesPage, ChangesReader, FeedPage } from '../routes/feed/types.js';
-import { hasRevisionTrees, isLocal, isPlainRemote } from '../routes/choose-route.js';
-import { createDownloader } from '../routes/download/create-downloader.js';
-import { maxBufferBytesOf, maxReadTargetOf } from '../routes/download/read-sizer.js';
-import type { Downloader, FetchJob, FetchResult } from '../routes/download/types.js';
-import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
+import type { FeedDeferral } from '../databases/pouch/feed-deferral.js';
+import type { Interruption } from '../databases/couch/feed/couch-changes-reader.js';
+import { openFeed } from '../databases/common/open-feed.js';
+import { FIRST_PAGE_ROWS } from '../databases/couch/feed/page-sizer.js';
+import type { ChangesPage, ChangesReader, FeedPage } from '../databases/common/changes-reader.js';
+import { hasRevisionTrees, isLocal, isPlainRemote } from '../databases/open.js';
+import { createDownloader } from '../databases/common/create-downloader.js';
+import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
+import type { Downloader, FetchJob, FetchResult } from '../databases/common/downloader.js';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
-import { hasOpenIndex } from '../pouchdb/indexes.js';
-import { isLive } from '../pouchdb/internals.js';
+import { hasOpenIndex } from '../pouchdb-internals/indexes.js';
+import { isLive } from '../pouchdb-internals/members.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOf, toChange } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, FeedRow, RawFeedRow, Seq } from '../protocol/types.js';
-import type { FeedLogin } from '../routes/planned/feed/feed-login.js';
+import type { FeedLogin } from '../databases/couch/feed/feed-login.js';
 import {
   awaitLater,
   createDeferred,

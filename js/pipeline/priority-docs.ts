@@ -3,11 +3,11 @@
 //
 // These documents do not advance the checkpoint. If anything fails here, they arrive with the
 // others.
-import type { HttpDatabase } from '../routes/planned/http-database.js';
-import { createDownloader } from '../routes/download/create-downloader.js';
-import type { Downloader } from '../routes/download/types.js';
-import { badShapeError } from '../errors.js';
-import { maxReadTargetOf } from '../routes/download/read-sizer.js';
+import type { HttpDatabase } from '../databases/couch/couch-database.js';
+import { createDownloader } from '../databases/common/create-downloader.js';
+import type { Downloader } from '../databases/common/downloader.js';
+import { badShapeError } from '../core/errors.js';
+import { maxReadTargetOf } from '../databases/common/read-sizer.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../http/types.js';
 import {
   buildChangesPath,
@@ -23,7 +23,7 @@ import type { Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
 import { isArrayOf } from '../util/guards.js';
-import type { JsonRequest } from '../routes/transfer.js';
+import type { JsonRequest } from '../databases/common/transfer.js';
 import type { TransferContext } from './context.js';
 import { LeafCollector } from './leaf-collector.js';
 import type { Stages } from './stages.js';

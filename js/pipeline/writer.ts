@@ -1,13 +1,13 @@
 // Writes documents to the target with `new_edits: false`, which keeps their revisions and
 // histories.
-import { isLocal } from '../routes/choose-route.js';
-import { toLackingFiles } from '../routes/download/lacking-files.js';
-import type { LackingFiles } from '../progress.js';
-import { copyWithStubs } from '../routes/planned/upload/upload-stubs.js';
-import type { WriteFunction, WriteRequest } from '../routes/transfer.js';
-import { WriteTally, type Sample } from '../routes/write-tally.js';
-import type { Method } from '../pouchdb/internals.js';
-import { isWrapped } from '../pouchdb/wrappers.js';
+import { isLocal } from '../databases/open.js';
+import { toLackingFiles } from '../databases/common/lacking-files.js';
+import type { LackingFiles } from '../core/progress.js';
+import { copyWithStubs } from '../databases/couch/upload/upload-stubs.js';
+import type { WriteFunction, WriteRequest } from '../databases/common/transfer.js';
+import { WriteTally, type Sample } from '../databases/common/write-tally.js';
+import type { Method } from '../pouchdb-internals/members.js';
+import { isWrapped } from '../pouchdb-internals/wrappers.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { attachmentsOf, revisionOf } from '../protocol/revisions.js';

@@ -1,6 +1,6 @@
 // Prepares `_bulk_docs` requests, and checks their responses against them.
 // See https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-docs
-import { badShapeError, inspectError, type RequestContext } from '../errors.js';
+import { badShapeError, inspectError, type RequestContext } from '../core/errors.js';
 import { getNumber, getString, isArray, isRecord } from '../util/guards.js';
 import { isDesignDocId } from './paths.js';
 import { attachmentsOf, revisionOf } from './revisions.js';

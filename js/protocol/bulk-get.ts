@@ -1,6 +1,6 @@
 // Validates `_bulk_get` responses, and matches their results to the requested revisions.
 // See https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-get
-import { isMissingRevision } from '../errors.js';
+import { isMissingRevision } from '../core/errors.js';
 import { getProperty, getString, isArray, isArrayOf, isRecord, isString } from '../util/guards.js';
 import { descendsFrom } from './revisions.js';
 import type { BulkGetResult, BulkGetRow, Doc, RevisionRef } from './types.js';

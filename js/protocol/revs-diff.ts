@@ -1,6 +1,6 @@
 // Checks a `_revs_diff` response against its request.
 // See https://docs.couchdb.org/en/stable/api/database/misc.html#db-revs-diff
-import { badShapeError, type RequestContext } from '../errors.js';
+import { badShapeError, type RequestContext } from '../core/errors.js';
 import { getProperty, isArray, isRecord, isString } from '../util/guards.js';
 import { createDictionary } from './revisions.js';
 import type { RevsDiff, RevsDiffRequest } from './types.js';

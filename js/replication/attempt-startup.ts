@@ -6,11 +6,11 @@
 // wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
-import type { Interruption } from '../routes/planned/feed/http-reader.js';
-import type { HttpDatabase } from '../routes/planned/http-database.js';
-import type { PouchDatabase } from '../routes/plain/pouch-database.js';
-import { loadCachedServer, type CachedServer } from '../routes/plain/server-cache.js';
-import { hasStatus, isLockout, RestartRequiredError } from '../errors.js';
+import type { Interruption } from '../databases/couch/feed/couch-changes-reader.js';
+import type { HttpDatabase } from '../databases/couch/couch-database.js';
+import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { loadCachedServer, type CachedServer } from '../databases/pouch/server-cache.js';
+import { hasStatus, isLockout, RestartRequiredError } from '../core/errors.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import { startTimeout } from '../platform/timers.js';
@@ -19,10 +19,10 @@ import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
-import { isPlainRemote } from '../routes/choose-route.js';
-import { FeedLogin } from '../routes/planned/feed/feed-login.js';
-import { UploadObserver } from '../uploads/observer.js';
-import { scopeOf, UNFILTERED_SCOPE } from '../uploads/scope.js';
+import { isPlainRemote } from '../databases/open.js';
+import { FeedLogin } from '../databases/couch/feed/feed-login.js';
+import { UploadObserver } from '../pending/upload-observer.js';
+import { scopeOf, UNFILTERED_SCOPE } from '../pending/scope.js';
 import {
   awaitLater,
   createChildController,
@@ -32,11 +32,15 @@ import {
   type Deferred,
 } from '../util/async.js';
 import { Attempt, type AttemptCallbacks } from './attempt.js';
-import type { CatchUpWait } from './catch-up-lock.js';
-import { Checkpointer, waitForFinalCheckpoint, type StartingPoint } from './checkpointer.js';
+import type { CatchUpWait } from './tabs/catch-up-lock.js';
+import {
+  Checkpointer,
+  waitForFinalCheckpoint,
+  type StartingPoint,
+} from './checkpoints/checkpointer.js';
 import type { Direction } from './direction.js';
 import { Echoes } from './echoes.js';
-import { UnconfirmedFeedError, type FeedGuard } from './feed-guard.js';
+import { UnconfirmedFeedError, type FeedGuard } from './checkpoints/feed-guard.js';
 import {
   createPullRecorder,
   hasPullCheckpoint,

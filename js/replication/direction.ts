@@ -1,23 +1,27 @@
 // The state of one direction of a replication that outlives its attempts.
-import type { FeedDeferral } from '../routes/plain/feed-deferral.js';
-import { isPlainRemote, type Database } from '../routes/choose-route.js';
-import { builtinReadSize } from '../options.js';
+import type { FeedDeferral } from '../databases/pouch/feed-deferral.js';
+import { isPlainRemote, type Database } from '../databases/open.js';
+import { builtinReadSize } from '../core/options.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
-import { isLive, type BuiltinReplication, type ReplicateOptions } from '../pouchdb/internals.js';
+import {
+  isLive,
+  type BuiltinReplication,
+  type ReplicateOptions,
+} from '../pouchdb-internals/members.js';
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
 import type { Outcome } from '../status/status-tracker.js';
-import type { RemoteState } from '../uploads/remote-state.js';
-import type { CatchUpLock, DirectionName } from './catch-up-lock.js';
-import type { Checkpointer } from './checkpointer.js';
+import type { RemoteState } from '../pending/remote-state.js';
+import type { CatchUpLock, DirectionName } from './tabs/catch-up-lock.js';
+import type { Checkpointer } from './checkpoints/checkpointer.js';
 import type { Replication } from './emitters.js';
-import { FeedGuard } from './feed-guard.js';
-import { OwnCheckpoint } from './own-checkpoint.js';
+import { FeedGuard } from './checkpoints/feed-guard.js';
+import { OwnCheckpoint } from './checkpoints/own-checkpoint.js';
 import type { PushProgress } from './push-progress.js';
-import { RestoreDetector } from './restore-detector.js';
+import { RestoreDetector } from './checkpoints/restore-detector.js';
 
 /** Connects a direction with the other direction of a `sync`, and with the status. */
 export interface DirectionHooks {

@@ -2,9 +2,9 @@
 //
 // The server may have lost any of them since the pull. So each one is looked up before the local
 // checkpoint passes it. If one is lost, the push restarts, and compares everything in order.
-import { RestartRequiredError } from '../errors.js';
+import { RestartRequiredError } from '../core/errors.js';
 import { withRetries } from '../http/retry.js';
-import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../options.js';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { batchSizeOf } from '../pipeline/read-ahead.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
@@ -12,12 +12,16 @@ import { RevisionSet } from '../protocol/revision-set.js';
 import { toDocLeaves } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
-import { findUnlisted } from '../routes/listed-revisions.js';
-import { confirmLoss, findMissing, MAX_CONFIRMING_READS } from '../routes/lost-revisions.js';
-import type { PulledPage, PulledRevisions } from '../uploads/pulled-revisions.js';
-import { unconfirmedLeaves } from '../uploads/push-tracker.js';
+import { findUnlisted } from '../databases/common/listed-revisions.js';
+import {
+  confirmLoss,
+  findMissing,
+  MAX_CONFIRMING_READS,
+} from '../databases/common/lost-revisions.js';
+import type { PulledPage, PulledRevisions } from '../pending/pulled-revisions.js';
+import { unconfirmedLeaves } from '../pending/push-tracker.js';
 import { awaitLater } from '../util/async.js';
-import { RollbackError } from './restore-detector.js';
+import { RollbackError } from './checkpoints/restore-detector.js';
 
 /** Bounds the memory until the next checkpoint. Further echoes are compared at once. */
 const MAX_POSTPONED = 120_000;

@@ -7,8 +7,8 @@ import type {
   EventEmitter,
   EventEmitterClass,
   PouchInstance,
-} from '../pouchdb/internals.js';
-import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb/listener-limit.js';
+} from '../pouchdb-internals/members.js';
+import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb-internals/listener-limit.js';
 import { callListener, type Listener } from '../util/listeners.js';
 
 type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;

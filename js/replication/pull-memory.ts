@@ -2,10 +2,10 @@
 // echoes. Nothing is stored: without this memory, a push compares them before later edits.
 import { findSharedEntry, isEarlier, type CheckpointDoc } from '../protocol/checkpoint.js';
 import type { RevisionRef } from '../protocol/types.js';
-import { PulledRevisions, type PulledPage } from '../uploads/pulled-revisions.js';
-import type { RemoteState } from '../uploads/remote-state.js';
+import { PulledRevisions, type PulledPage } from '../pending/pulled-revisions.js';
+import type { RemoteState } from '../pending/remote-state.js';
 import { canonicalUrl } from '../util/url.js';
-import { waitForFinalCheckpoint } from './checkpointer.js';
+import { waitForFinalCheckpoint } from './checkpoints/checkpointer.js';
 
 /** Comparing fewer revisions at once costs no more than postponing them does. */
 const MIN_REVISIONS = 200;

@@ -6,9 +6,9 @@
 //
 // The first `paused` also waits for the push's checkpoint. An app may cancel the sync then, and the
 // next push would compare the pulled documents again, and upload those that have been purged since.
-import type { PouchDatabase } from '../routes/plain/pouch-database.js';
+import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { Notifier, whenSettled } from '../util/async.js';
-import type { Checkpointer } from './checkpointer.js';
+import type { Checkpointer } from './checkpoints/checkpointer.js';
 
 /** The wait ends if the push makes no progress for this long. A filter may hide the last changes. */
 const MAX_STALL_MS = 500;

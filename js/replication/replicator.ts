@@ -1,6 +1,6 @@
 // Runs one direction of a replication. It passes inputs to the state machine, runs the effects that
 // it returns, and emits the events. It also owns the abort signal of the current attempt.
-import { isLocal, isPlainRemote } from '../routes/choose-route.js';
+import { isLocal, isPlainRemote } from '../databases/open.js';
 import {
   DatabaseDeletedError,
   inspectError,
@@ -9,7 +9,7 @@ import {
   requestError,
   RestartRequiredError,
   WithheldEventsError,
-} from '../errors.js';
+} from '../core/errors.js';
 import {
   backoffDelay,
   isFetchFailure,
@@ -17,10 +17,10 @@ import {
   isThrottled,
   markAsNetworkError,
   MAX_RETRY_DELAY_MS,
-} from '../http/retry-policy.js';
-import { isStorageFailure } from '../pouchdb/idb-recovery.js';
-import { isKnownToBeDeleted } from '../pouchdb/idb-identity.js';
-import { isLive } from '../pouchdb/internals.js';
+} from '../http/error-classes.js';
+import { isStorageFailure } from '../pouchdb-internals/adapters/idb-recovery.js';
+import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.js';
+import { isLive } from '../pouchdb-internals/members.js';
 import { formatSeq } from '../protocol/sequences.js';
 import { createAbortController, Notifier, sleep } from '../util/async.js';
 import { isRecord } from '../util/guards.js';
@@ -29,8 +29,8 @@ import { AttemptStartup } from './attempt-startup.js';
 import type { Attempt } from './attempt.js';
 import { nextAttemptDelay } from './backoff.js';
 import { Direction, type DirectionOptions } from './direction.js';
-import { handOver } from './hand-over.js';
-import { RollbackError } from './restore-detector.js';
+import { handOver } from './builtin-fallback.js';
+import { RollbackError } from './checkpoints/restore-detector.js';
 import {
   createMachine,
   failureOf,

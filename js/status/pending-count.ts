@@ -3,7 +3,7 @@
 //
 // This is only for display. `pendingUploads()` relies on the stored records alone.
 import type { RevisionRef } from '../protocol/types.js';
-import type { PendingScan } from '../uploads/pending.js';
+import type { PendingScan } from '../pending/find-pending.js';
 
 /** Covers several batches. Older confirmations are in the records, where a scan finds them. */
 const MAX_CONFIRMATIONS = 5_000;

@@ -1,5 +1,5 @@
 // Combines the estimates of both directions into the fields of the status that show progress.
-import type { Estimate } from '../progress.js';
+import type { Estimate } from '../core/progress.js';
 import type { Status } from '../public-types.js';
 
 /** Until everything is confirmed, `done` does not round to 100 %. */

@@ -1,14 +1,14 @@
 // Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`.
 // Pending uploads are only counted while the app observes it, and it is only saved if the app has
 // ever done so. A value that is not kept up to date is `null`.
-import { hasErrorClass } from '../http/retry-policy.js';
+import { hasErrorClass } from '../http/error-classes.js';
 import { globals } from '../platform/environment.js';
-import { isLive, type EventEmitter, type ReplicateOptions } from '../pouchdb/internals.js';
+import { isLive, type EventEmitter, type ReplicateOptions } from '../pouchdb-internals/members.js';
 import type { RevisionRef } from '../protocol/types.js';
 import type { Options, Status } from '../public-types.js';
-import type { StatsCollector } from '../stats.js';
-import type { RemoteState } from '../uploads/remote-state.js';
-import { scopeOf } from '../uploads/scope.js';
+import type { StatsCollector } from '../core/stats.js';
+import type { RemoteState } from '../pending/remote-state.js';
+import { scopeOf } from '../pending/scope.js';
 import { hash } from '../util/hash.js';
 import { canonicalUrl } from '../util/url.js';
 import { loadStatus, saveStatus, type SavedStatus } from './saved-status.js';

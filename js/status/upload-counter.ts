@@ -1,14 +1,14 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
 import { startInterval } from '../platform/timers.js';
-import { isLive, type ReplicateOptions } from '../pouchdb/internals.js';
+import { isLive, type ReplicateOptions } from '../pouchdb-internals/members.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
-import { onRecordsChange } from '../uploads/record-events.js';
-import { scanPending } from '../uploads/pending.js';
-import { RecordRepair } from '../uploads/record-repair.js';
-import type { RemoteState } from '../uploads/remote-state.js';
+import { onRecordsChange } from '../pending/record-events.js';
+import { scanPending } from '../pending/find-pending.js';
+import { RecordRepair } from '../pending/record-repair.js';
+import type { RemoteState } from '../pending/remote-state.js';
 import { createAbortController, sleep } from '../util/async.js';
 import { watchLocalChanges } from './local-changes.js';
 import { PendingCount } from './pending-count.js';

@@ -1,4 +1,4 @@
-//! Everything that the engine needs from JavaScript. `js/routes/planned/job.ts` implements it, and the TypeScript
+//! Everything that the engine needs from JavaScript. `js/databases/couch/job.ts` implements it, and the TypeScript
 //! compiler checks that against these declarations.
 
 use js_sys::{Array, Function, Promise, Uint8Array};

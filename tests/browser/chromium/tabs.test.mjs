@@ -1,6 +1,6 @@
 // Tests two tabs that edit and sync the same database with the `indexeddb` adapter. That adapter
 // assigns sequence numbers in each tab independently, so a push could skip the other tab's edits
-// (see js/pouchdb/multi-tab.ts).
+// (see js/pouchdb-internals/adapters/per-tab-sequences.ts).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

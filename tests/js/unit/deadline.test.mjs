@@ -3,21 +3,21 @@
 import assert from 'node:assert/strict';
 import http from 'node:http';
 import { test } from 'node:test';
-import { chooseRoute } from '../../../js/routes/choose-route.js';
-import { StreamedRequest } from '../../../js/routes/planned/download/streamed-request.js';
-import { Job } from '../../../js/routes/planned/job.js';
+import { chooseRoute } from '../../../js/databases/open.js';
+import { StreamedRequest } from '../../../js/databases/couch/streamed-request.js';
+import { Job } from '../../../js/databases/couch/job.js';
 import { createDeferred } from '../../../js/util/async.js';
 import { streamText } from '../../../js/http/body.js';
 import fastSync from '../../../js/index.js';
-import { Log } from '../../../js/log.js';
-import { StatsCollector } from '../../../js/stats.js';
+import { Log } from '../../../js/core/log.js';
+import { StatsCollector } from '../../../js/core/stats.js';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../../support/fault-proxy.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import { loadFreshPouchDB } from '../../support/pouchdb.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @import { HttpDatabase } from '../../../js/routes/planned/http-database.js' */
+/** @import { HttpDatabase } from '../../../js/databases/couch/couch-database.js' */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const STALLED = { code: 'fast_sync_stalled' };

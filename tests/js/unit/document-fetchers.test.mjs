@@ -4,20 +4,20 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { chooseRoute } from '../../../js/routes/choose-route.js';
-import { PlannedDownloader } from '../../../js/routes/planned/download/planned-downloader.js';
+import { chooseRoute } from '../../../js/databases/open.js';
+import { PlannedDownloader } from '../../../js/databases/couch/documents/couch-downloader.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
-import { Log } from '../../../js/log.js';
-import { StatsCollector } from '../../../js/stats.js';
+import { Log } from '../../../js/core/log.js';
+import { StatsCollector } from '../../../js/core/stats.js';
 import { faults } from '../../support/fake-couchdb/index.mjs';
 import { loadFreshPouchDB, createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @import { HttpDatabase } from '../../../js/routes/planned/http-database.js' */
-/** @import { FetcherContext, FetchResult } from '../../../js/routes/download/types.js' */
+/** @import { HttpDatabase } from '../../../js/databases/couch/couch-database.js' */
+/** @import { FetcherContext, FetchResult } from '../../../js/databases/common/downloader.js' */
 /** @import { Doc, RevisionRef } from '../../../js/protocol/types.js' */
 /** @import { Options } from '../../../js/public-types.js' */
 /** @import { Database } from '../../support/fake-couchdb/database.mjs' */

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { withEntry } from '../../../js/protocol/checkpoint.js';
-import { OwnCheckpoint } from '../../../js/replication/own-checkpoint.js';
+import { OwnCheckpoint } from '../../../js/replication/checkpoints/own-checkpoint.js';
 
 /** @param {Record<string, number>} seqsBySession Oldest session first. */
 function makeDoc(seqsBySession) {

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RestartRequiredError } from '../../../js/errors.js';
+import { RestartRequiredError } from '../../../js/core/errors.js';
 import fastSync from '../../../js/index.js';
 import { createLocalDb, loadFreshPouchDB } from '../../support/pouchdb.mjs';
 import { setupServer } from '../../support/fixtures.mjs';

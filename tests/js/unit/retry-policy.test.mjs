@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { FastSyncError } from '../../../js/errors.js';
-import { backoffDelay, classifyError, parseRetryAfter } from '../../../js/http/retry-policy.js';
+import { FastSyncError } from '../../../js/core/errors.js';
+import { backoffDelay, classifyError, parseRetryAfter } from '../../../js/http/error-classes.js';
 
 /** @import { ErrorCode } from '../../../js/public-types.js' */
 

@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PouchDatabase } from '../../../js/routes/plain/pouch-database.js';
-import { cacheServer, loadCachedServer } from '../../../js/routes/plain/server-cache.js';
-import { Log } from '../../../js/log.js';
+import { PouchDatabase } from '../../../js/databases/pouch/pouch-database.js';
+import { cacheServer, loadCachedServer } from '../../../js/databases/pouch/server-cache.js';
+import { Log } from '../../../js/core/log.js';
 import { createLocalDb, loadFreshPouchDB } from '../../support/pouchdb.mjs';
 
-/** @import { PouchInstance } from '../../../js/pouchdb/internals.js' */
+/** @import { PouchInstance } from '../../../js/pouchdb-internals/members.js' */
 
 const PouchDB = loadFreshPouchDB();
 

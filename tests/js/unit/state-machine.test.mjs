@@ -9,7 +9,7 @@ import { toChange } from '../../../js/protocol/revisions.js';
 import { createMachine, step } from '../../../js/replication/state-machine.js';
 import { propertySettings } from '../../support/property-settings.mjs';
 
-/** @import { ChangesPage } from '../../../js/routes/feed/types.js' */
+/** @import { ChangesPage } from '../../../js/databases/common/changes-reader.js' */
 /** @import { Doc } from '../../../js/protocol/types.js' */
 /** @import { Effect, Input, MachineState } from '../../../js/replication/state-machine.js' */
 

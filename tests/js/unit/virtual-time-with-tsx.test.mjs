@@ -10,7 +10,7 @@ test('virtual time stands still during an import, and continues afterward', asyn
   const startedAt = performance.now();
   const timer = sleep(60_000);
 
-  await import('../../../js/log.js');
+  await import('../../../js/core/log.js');
   assert.equal(performance.now(), startedAt);
 
   await timer;

@@ -1,0 +1,140 @@
+// Implements `getDocs()`, which fetches documents without a replication. index.ts documents it.
+//
+// The engine downloads what it can. Every other revision is read with `bulkGet`, as by `getDocs` in
+// pouchdb-replication, so that the same rows decide about `ok`.
+import pMap from 'p-map';
+import { hasRevisionTrees, withRoute } from '../databases/open.js';
+import { PlainDownloader } from '../databases/pouch/pouch-downloader.js';
+import { MAX_CONCURRENT_TREE_READS, PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { RemotePouchDatabase } from '../databases/pouch/remote-pouch-database.js';
+import { PlannedDownloader } from '../databases/couch/documents/couch-downloader.js';
+import { HttpDatabase } from '../databases/couch/couch-database.js';
+import type { FetcherContext } from '../databases/common/downloader.js';
+import { inspectError, revisionError } from '../core/errors.js';
+import { Log } from '../core/log.js';
+import { detectBuild } from '../pouchdb-internals/detect-build.js';
+import { isPouchInstance } from '../pouchdb-internals/members.js';
+import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.js';
+import { docsOf } from '../protocol/bulk-get.js';
+import { missingRevisionsOf } from '../protocol/revisions.js';
+import type { BulkGetResult, Doc, RevisionRef, RevsDiff } from '../protocol/types.js';
+import { StatsCollector } from '../core/stats.js';
+import { cancelledError, createAbortController } from '../util/async.js';
+
+interface GetDocsResult {
+  ok: boolean;
+  docs: Doc[];
+}
+
+interface CancellationState {
+  cancelled?: boolean;
+}
+
+interface CallContext extends Omit<FetcherContext, 'source'> {
+  state: CancellationState;
+  /** Aborts when the call has ended. */
+  signal: AbortSignal;
+}
+
+export async function getDocs(
+  sourceDb: unknown,
+  targetDb: unknown,
+  diffs: RevsDiff,
+  state: CancellationState,
+): Promise<GetDocsResult> {
+  if (!isPouchInstance(sourceDb) || !isPouchInstance(targetDb)) {
+    throw new TypeError('getDocs: the first two arguments must be databases');
+  }
+  const revisions = missingRevisionsOf(diffs);
+  if (revisions.length === 0) return { ok: true, docs: [] };
+  detectBuild(sourceDb.constructor);
+  const stats = new StatsCollector();
+  const log = new Log();
+  const target = new PouchDatabase(targetDb, log);
+  const controller = createAbortController();
+  const context = { target, pluginOptions: {}, stats, log, state, signal: controller.signal };
+  try {
+    return await withRoute(sourceDb, { stats, log }, (source) =>
+      source instanceof HttpDatabase
+        ? fetchPlanned(source, revisions, context)
+        : fetchPlain(source, revisions, context),
+    );
+  } finally {
+    controller.abort();
+  }
+}
+
+async function fetchPlanned(
+  source: HttpDatabase,
+  revisions: RevisionRef[],
+  context: CallContext,
+): Promise<GetDocsResult> {
+  const { state, signal, log } = context;
+  source.assertOpen();
+  const downloader = new PlannedDownloader({ ...context, source }, { signal, readsLatest: true });
+  const job = downloader.enqueue(revisions);
+  const docs: Doc[] = [];
+  const undelivered: RevisionRef[] = [];
+  while (job.hasMore) {
+    const result = await job.next(true);
+    if (state.cancelled) throw cancelledError();
+    for (const doc of result.docs) docs.push(doc);
+    for (const entry of result.undelivered) {
+      if (entry.reason === 'failed' && !mayBeErrorRow(source, entry.error)) throw entry.error;
+      if (entry.reason !== 'omitted') undelivered.push(entry.revision);
+    }
+  }
+  if (undelivered.length === 0) return { ok: true, docs };
+  const plainSource = new RemotePouchDatabase(source.pouch, log, 'revisions were not delivered');
+  const rest = await fetchPlain(plainSource, undelivered, context);
+  return { ok: rest.ok, docs: docs.concat(rest.docs) };
+}
+
+/** Without `_bulk_get`, PouchDB also turns the failed request for a document into a row. */
+function mayBeErrorRow({ capabilities }: HttpDatabase, error: Error): boolean {
+  const { code } = inspectError(error);
+  if (code === 'fast_sync_attachment') return false;
+  return code === 'fast_sync_row' || !capabilities.hasServedBulkGet;
+}
+
+async function fetchPlain(
+  source: PouchDatabase,
+  revisions: RevisionRef[],
+  context: CallContext,
+): Promise<GetDocsResult> {
+  const { state, signal } = context;
+  const results = await readLatest(source, revisions);
+  if (state.cancelled) throw cancelledError();
+  const rows = results.flatMap((result) => result.docs);
+  const downloader = new PlainDownloader({ ...context, source }, { signal });
+  const { docs, undelivered } = await downloader.addAttachments(docsOf(rows));
+  for (const entry of undelivered) if (entry.reason === 'failed') throw entry.error;
+  const [compacted] = undelivered;
+  if (compacted) throw revisionError(compacted.revision, { status: 404 }, 'fast_sync_attachment');
+  return { ok: rows.every(({ error }) => !error), docs };
+}
+
+async function readLatest(
+  source: PouchDatabase,
+  revisions: RevisionRef[],
+): Promise<BulkGetResult[]> {
+  if (source.isRemote) return source.readRevisions(revisions);
+  const docs = hasRevisionTrees(source) ? await replaceStemmed(source, revisions) : revisions;
+  // A local `bulkGet` without documents never settles.
+  if (docs.length === 0) return [];
+  const query = { docs, revs: true, latest: true };
+  return source.call(() => bulkGetWithHistories(source.pouch, query), Infinity);
+}
+
+/** With `latest`, PouchDB throws an uncatchable error for a revision that a document's tree lacks. */
+async function replaceStemmed(
+  source: PouchDatabase,
+  revisions: RevisionRef[],
+): Promise<RevisionRef[]> {
+  const replace = async (revision: RevisionRef) => {
+    const tree = await source.readRevisionTree(revision.id);
+    return tree.size === 0 || tree.has(revision.rev) ? [revision] : source.findLeavesOf(revision);
+  };
+  const replacements = await pMap(revisions, replace, { concurrency: MAX_CONCURRENT_TREE_READS });
+  return replacements.flat();
+}

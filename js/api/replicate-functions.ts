@@ -1,0 +1,196 @@
+// The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like the built-in functions, they return
+// their emitter synchronously. The replication itself starts afterwards.
+import { Log } from '../core/log.js';
+import {
+  getEventEmitterClass,
+  type Callback,
+  type DatabaseArgument,
+  type PouchConstructor,
+  type PouchInstance,
+  type ReplicateFunction,
+  type ReplicateFunctions,
+  type ReplicateOptions,
+  type SyncOptions,
+} from '../pouchdb-internals/members.js';
+import {
+  normalizeOptions,
+  whyInvalid,
+  type NormalizedOptions,
+} from '../pouchdb-internals/replication-options.js';
+import type { Options, Status } from '../public-types.js';
+import { defineEmitterClasses, forwardWrites } from '../replication/emitters.js';
+import {
+  startReplication,
+  type DirectionParams,
+  type StartParams,
+} from '../replication/replication-group.js';
+import { StatsCollector } from '../core/stats.js';
+import { StatusStore } from '../status/status-store.js';
+import { pendingUploadsOf } from '../pending/find-pending.js';
+
+export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
+
+interface ParsedArguments {
+  options: NormalizedOptions;
+  callback: Callback | undefined;
+}
+
+/** @param defaults - The options for every replication. */
+export function createReplicateFunctions(
+  PouchDB: PouchConstructor,
+  builtin: ReplicateFunctions,
+  defaults: Options,
+): PluginFunctions {
+  const { Replication, Sync } = defineEmitterClasses(getEventEmitterClass(PouchDB));
+  const common = { PouchDB, builtinReplicate: builtin.replicate };
+
+  function createDirection(
+    source: PouchInstance,
+    target: PouchInstance,
+    options: ReplicateOptions,
+    callback?: Callback,
+  ): DirectionParams {
+    const replication = new Replication([source, target], callback);
+    return { source, target, options, replication, stats: new StatsCollector() };
+  }
+
+  function startAlone(direction: DirectionParams, pluginOptions: Options) {
+    const emitter = direction.replication;
+    attachInspectorAndStart({ ...common, pluginOptions, directions: [direction], emitter });
+    return emitter;
+  }
+
+  const replicate: ReplicateFunction = function (source, target, ...args) {
+    const { options, callback } = parseArguments(args, defaults);
+    if (!options.plugin || !areValid([options.oneWay], options.plugin)) {
+      return builtin.replicate.call(this, source, target, ...args);
+    }
+    const direction = createDirection(
+      resolveDatabase(source, this, options.copy),
+      resolveDatabase(target, this, options.copy),
+      options.oneWay,
+      callback,
+    );
+    return startAlone(direction, options.plugin);
+  };
+
+  const sync: ReplicateFunction = function (first, second, ...args) {
+    const { options, callback } = parseArguments(args, defaults);
+    if (!options.plugin || !areValid([options.push, options.pull], options.plugin)) {
+      return builtin.sync.call(this, first, second, ...args);
+    }
+    const firstDb = resolveDatabase(first, this, options.copy);
+    const secondDb = resolveDatabase(second, this, options.copy);
+    const push = createDirection(firstDb, secondDb, options.push);
+    const pull = createDirection(secondDb, firstDb, options.pull);
+    const isLive = Boolean(options.copy.live);
+    const emitter = new Sync(push.replication, pull.replication, isLive, callback);
+    const pluginOptions = options.plugin;
+    attachInspectorAndStart({
+      ...common,
+      pluginOptions,
+      directions: [push, pull],
+      emitter,
+      repeat(completed) {
+        const { source, target } = completed;
+        const again = createDirection(source, target, { ...completed.options, retry: false });
+        forwardWrites(again.replication, emitter, completed === push ? 'push' : 'pull');
+        return startAlone(again, pluginOptions);
+      },
+    });
+    return emitter;
+  };
+
+  return { replicate, sync };
+}
+
+/** @throws {TypeError} if the `fastSync` option is invalid. */
+function parseArguments(
+  [optionsOrCallback, callback]: [(SyncOptions | Callback | null)?, Callback?],
+  defaults: Options,
+): ParsedArguments {
+  return {
+    options: normalizeOptions(optionsOrCallback, defaults),
+    callback: typeof optionsOrCallback === 'function' ? optionsOrCallback : callback,
+  };
+}
+
+/** Invalid options go to the built-in functions, which react to them as the app expects. */
+function areValid(directions: ReplicateOptions[], { logger }: Options): boolean {
+  const reason = directions.map(whyInvalid).find(Boolean);
+  if (reason)
+    new Log(logger).warnAboutSetup(`PouchDB's built-in replicator runs, because ${reason}.`);
+  return !reason;
+}
+
+/** @param constructor - Opens a name, unless the options have a `PouchConstructor`. */
+function resolveDatabase(
+  database: DatabaseArgument,
+  constructor: PouchConstructor,
+  options: SyncOptions,
+): PouchInstance {
+  if (typeof database !== 'string') return database;
+  const PouchConstructor = options.PouchConstructor || constructor;
+  return new PouchConstructor(database, { ...options });
+}
+
+/** Adds the `fastSync` property to the emitter, and starts the replication in the background. */
+function attachInspectorAndStart(params: Omit<StartParams, 'statusStore'>): void {
+  const { emitter, directions } = params;
+  const statusStore = new StatusStore();
+  emitter.on('newListener', (event: string) => {
+    if (event === 'status') statusStore.markObserved();
+  });
+  // A reactive proxy, as in Vue, can only wrap the value of a configurable property.
+  const value = createInspector(directions, statusStore);
+  Object.defineProperty(emitter, 'fastSync', { value, configurable: true });
+  for (const { replication } of directions) {
+    replication.prependListener('complete', () => {
+      if (directions.every((direction) => direction.replication.cancelled))
+        showEarlyEnd({ emitter, statusStore }, { state: 'stopped', error: null });
+    });
+  }
+  void startAfterReturn({ ...params, statusStore });
+}
+
+/** Updates the status of a replication that ends before anything else has done so. */
+function showEarlyEnd(
+  { emitter, statusStore }: Pick<StartParams, 'emitter' | 'statusStore'>,
+  end: Pick<Status, 'state' | 'error'>,
+): void {
+  if (statusStore.current.state !== 'connecting') return;
+  statusStore.set({ ...statusStore.current, ...end });
+  emitter.emit('status', statusStore.current);
+}
+
+async function startAfterReturn(params: StartParams): Promise<void> {
+  try {
+    // The app attaches its listeners after the call has returned, and they must see every event.
+    // Unlike `await`, `then` keeps the zone of zone.js.
+    await Promise.resolve().then(() => startReplication(params));
+  } catch (error) {
+    new Log(params.pluginOptions.logger).warn('Starting the replication failed', error);
+    const statusError = error instanceof Error ? error : new Error(String(error));
+    showEarlyEnd(params, { state: 'error', error: statusError });
+    const remaining = params.directions.filter(({ replication }) => !replication.cancelled);
+    for (const { replication } of remaining) replication.end('error', error);
+  }
+}
+
+/** Creates the value of the `fastSync` property. public-types.ts documents it. */
+function createInspector(directions: StartParams['directions'], statusStore: StatusStore) {
+  const [first, second] = directions;
+  return {
+    get status() {
+      statusStore.markObserved();
+      return statusStore.current;
+    },
+    get stats() {
+      if (!second) return first.stats.snapshot();
+      return { push: first.stats.snapshot(), pull: second.stats.snapshot() };
+    },
+    pendingUploads() {
+      return pendingUploadsOf(directions);
+    },
+  };
+}

@@ -1,0 +1,92 @@
+// The interfaces that the downloaders of both routes share.
+import type { Database } from '../open.js';
+import type { Log } from '../../core/log.js';
+import type { Doc, RevisionRef } from '../../protocol/types.js';
+import type { Options } from '../../public-types.js';
+import type { StatsCollector } from '../../core/stats.js';
+import type { LackingFiles } from '../../core/progress.js';
+
+export interface FetcherContext {
+  source: Database;
+  /** The database that the documents are for. Attachments that it has are not downloaded. */
+  target: Database;
+  /** The plugin's options. */
+  pluginOptions: Options;
+  stats: StatsCollector;
+  log: Log;
+}
+
+export interface DownloaderOptions {
+  /** Nothing was ever written to the target, so it is not searched for attachments. */
+  isTargetEmpty?: boolean;
+  /** Report revisions with large files as `deferred`. This and the next two need the planner. */
+  defersFiles?: boolean;
+  /** Leave the link to other downloads while there are any. */
+  isLowPriority?: boolean;
+  /** Is asked before an attachment's request. If it returns false, the revision has no result. */
+  isNeeded?: (revision: RevisionRef, digest: string | undefined) => boolean;
+  /**
+   * No feed will report later edits, so the planner always reads with `latest=true`. That works with
+   * any server, so it is not identified, and only its response shows whether it supports multipart.
+   */
+  readsLatest?: boolean;
+  /** Stops all work. A downloader may hold WebAssembly memory until then. */
+  signal: AbortSignal;
+}
+
+/** Downloads the documents of one attempt, with their attachments. */
+export interface Downloader {
+  /**
+   * Queues revisions, and starts to prefetch them.
+   *
+   * @param refresh - Only for a local source.
+   */
+  enqueue(revisions: readonly RevisionRef[], refresh?: Refresh): FetchJob;
+  /** From now on, attachments are looked up on the target before they are downloaded. */
+  markTargetNonEmpty(): void;
+  /** Downloads the attachment data that the target has lost, and returns whether there was any. */
+  restoreAttachments(docs: Doc[]): Promise<boolean>;
+}
+
+/**
+ * Replaces the revisions that were edited since the feed listed them. The documents have stubs,
+ * and may be in any order. Revisions that are still `missing` were edited again. If nothing
+ * has changed, it may return `read` itself, which saves sorting it.
+ */
+export type Refresh = (read: FetchResult) => Promise<FetchResult>;
+
+/** Delivers the revisions of one batch, ready to be written. */
+export interface FetchJob {
+  readonly hasMore: boolean;
+  /**
+   * Returns the next documents. Jobs must be consumed in the order in which they were created.
+   *
+   * @param waitForAll - Wait for all revisions of the job, or for as many as fit into the buffer.
+   *   Otherwise, documents are returned as soon as they are worth a write.
+   * @throws {RestartRequiredError} if the planned route can no longer be used.
+   * @throws if the source fails for all revisions, or the signal aborts.
+   */
+  next(waitForAll: boolean): Promise<FetchResult>;
+}
+
+/** The outcome for the next few revisions, in the order in which they were queued. */
+export interface FetchResult {
+  /**
+   * The documents with `_revisions` and attachments, ready for `bulkDocs` with `new_edits: false`.
+   * A revision that was edited in the meantime may be replaced by the leaves that descend from it.
+   */
+  docs: Doc[];
+  /** Usually empty. */
+  undelivered: Undelivered[];
+}
+
+/** A revision for which a result has no document. */
+export type Undelivered =
+  /** The source reports it as missing, and has sent no descendant. */
+  | { reason: 'missing'; revision: RevisionRef }
+  /** The source has left it out of its response without an error. */
+  | { reason: 'omitted'; revision: RevisionRef }
+  /** It could not be fetched although the source responds. */
+  | { reason: 'failed'; revision: RevisionRef; error: Error }
+  /** It was left for later, because it has large files. */
+  | ({ reason: 'deferred' } & LackingFiles);

@@ -1,0 +1,40 @@
+// Creates and combines the results of a download.
+import { revisionError } from '../../core/errors.js';
+import type { RevisionOutcome } from '../../protocol/bulk-get.js';
+import type { RevisionRef } from '../../protocol/types.js';
+import { flatMap } from '../../util/lists.js';
+import type { FetchResult, Undelivered } from './downloader.js';
+
+export function mergeResults(results: FetchResult[]): FetchResult {
+  return {
+    docs: flatMap(results, ({ docs }) => docs),
+    undelivered: results.flatMap(({ undelivered }) => undelivered),
+  };
+}
+
+export function missingOf({ undelivered }: FetchResult): Undelivered[] {
+  return undelivered.filter(({ reason }) => reason === 'missing');
+}
+
+export function toResult(
+  reads: { revision: RevisionRef; outcome: RevisionOutcome }[],
+): FetchResult {
+  const result: FetchResult = { docs: [], undelivered: [] };
+  for (const { revision, outcome } of reads) addOutcome(result, revision, outcome);
+  return result;
+}
+
+export function addOutcome(
+  result: FetchResult,
+  revision: RevisionRef,
+  outcome: RevisionOutcome,
+): void {
+  if (outcome.type === 'found') result.docs.push(...outcome.docs);
+  else if (outcome.type === 'error')
+    result.undelivered.push({
+      reason: 'failed',
+      revision,
+      error: revisionError(revision, outcome.error),
+    });
+  else result.undelivered.push({ reason: outcome.type, revision });
+}

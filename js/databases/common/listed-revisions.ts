@@ -1,0 +1,61 @@
+// Looks for revisions in a server's changes feed. For those that were pulled together, this proves
+// as much as `_revs_diff` does, but uses the downlink, which is usually several times faster.
+import { buildChangesPath, parseChangesResponse, type PageParams } from '../../protocol/changes.js';
+import { RevisionSet } from '../../protocol/revision-set.js';
+import { leavesOf } from '../../protocol/revisions.js';
+import type { RevisionRef, Seq } from '../../protocol/types.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { onAbort, throwIfAborted } from '../../util/async.js';
+import type { Database } from '../open.js';
+import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../couch/feed/page-sizer.js';
+
+const OPERATION = 'Confirming pulled revisions';
+
+/** Limits the rows for each revision. The feed has others too, and mixes shards in any order. */
+const MAX_ROWS_PER_REVISION = 2;
+
+/**
+ * Returns the revisions that were not found. The server may still have them: they may have been
+ * edited, or a request has failed, or one `_revs_diff` is cheaper than a further page.
+ *
+ * @param since - A sequence up to one page before the first of the revisions.
+ * @throws if the signal aborts.
+ */
+export async function findUnlisted(
+  remote: Database,
+  revisions: RevisionRef[],
+  since: Seq,
+  signal: AbortSignal,
+): Promise<RevisionRef[]> {
+  const unlisted = new RevisionSet(revisions);
+  let position = since;
+  let rowsLeft = unlisted.size * MAX_ROWS_PER_REVISION;
+  while (unlisted.size > BUILTIN_BATCH_SIZE && rowsLeft > 0) {
+    throwIfAborted(signal);
+    const limit = Math.min(unlisted.size + FIRST_PAGE_ROWS, MAX_PAGE_ROWS);
+    // No row needs a sequence. The random part keeps a cache from repeating an earlier response.
+    const seqInterval = limit + Math.ceil(Math.random() * 1e9);
+    const reading = readPage(remote, { since: position, limit, seqInterval }, signal);
+    const body = await reading.catch(remote.log.ignoreFailureOf(OPERATION));
+    const page = parseChangesResponse(body);
+    if (!page) break;
+    for (const leaf of page.results.flatMap(leavesOf)) unlisted.delete(leaf);
+    if (page.results.length < limit || page.lastSeq === undefined) break;
+    position = page.lastSeq;
+    rowsLeft -= limit;
+  }
+  return unlisted.list();
+}
+
+/** Sends one request, without retries. */
+async function readPage(remote: Database, page: PageParams, signal: AbortSignal): Promise<unknown> {
+  if (remote.server) {
+    const path = buildChangesPath('style=all_docs', page);
+    return remote.server.requestJson(path, { operation: OPERATION, isOptional: true });
+  }
+  const { since, limit, seqInterval } = page;
+  const query = { style: 'all_docs', since, limit, batch_size: limit, seq_interval: seqInterval };
+  const feed = remote.pouch.changes(query);
+  const stopListening = onAbort(signal, () => feed.cancel?.());
+  return Promise.resolve(feed).finally(stopListening);
+}

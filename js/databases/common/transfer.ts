@@ -1,0 +1,65 @@
+// What the diffs and the writes of a database have in common.
+import type { OutageDetector } from '../../http/outage-detector.js';
+import type { Transport } from '../../http/transport.js';
+import type { RequestBody, RequestSettings } from '../../http/types.js';
+import type { Log } from '../../core/log.js';
+import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.js';
+import type { DatabaseInfo, Doc, RevisionRef } from '../../protocol/types.js';
+import type { Options } from '../../public-types.js';
+import type { StatsCollector } from '../../core/stats.js';
+import type { Capabilities } from '../couch/capabilities.js';
+import type { WriteTally } from './write-tally.js';
+
+/** The settings of one direction of a replication. */
+export interface TransferSettings {
+  /** The app's options. `batch_size` and `batches_limit` are positive integers, if set. */
+  options: ReplicateOptions;
+  pluginOptions: Options;
+  stats: StatsCollector;
+  log: Log;
+}
+
+export interface WriteRequest {
+  docs: Doc[];
+  signal: AbortSignal;
+  /** The target was not asked whether it lacks the documents. */
+  isDiffAssumed?: boolean;
+  /** Start no request while other documents are being uploaded. */
+  isLowPriority?: boolean;
+  /** Downloads the attachment data that the target has lost, and returns whether there was any. */
+  restoreAttachments?: (docs: Doc[]) => Promise<boolean>;
+  /** Reads a revision from the source, with stubs. Returns `undefined` if its content is unknown. */
+  readAncestor?: (revision: RevisionRef) => Promise<Doc | undefined>;
+}
+
+/** Writes the unresolved documents of a tally. Returns the error that has ended it early, if any. */
+export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<unknown>;
+
+/** A request whose response is JSON. */
+export interface JsonRequest extends Pick<
+  RequestSettings,
+  'headers' | 'timeoutMs' | 'isOptional' | 'isUpload' | 'earlyResults'
+> {
+  /** What the request is for, such as `Fetching documents`. Used in error messages. */
+  operation: string;
+  method?: 'GET' | 'POST';
+  body?: RequestBody;
+}
+
+/** The members of `HttpDatabase` with which the planner's jobs send their requests. */
+export interface Server {
+  readonly pouch: PouchInstance;
+  readonly stallTimeoutMs: number;
+  readonly baseUrl: string;
+  readonly capabilities: Capabilities;
+  readonly log: Log;
+  readonly outages: OutageDetector;
+  readonly transport: Omit<Transport, 'send'>;
+  requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>>;
+  postJson(path: string, body: RequestBody, request: JsonRequest): Promise<Record<string, unknown>>;
+  assertUsable(): void;
+  probe(): Promise<'responding' | 'refusing' | 'down'>;
+  isRefusing(): Promise<boolean>;
+  isCouchDB(): Promise<boolean>;
+  cachedInfo(): Promise<DatabaseInfo | undefined>;
+}

@@ -1,0 +1,226 @@
+// Downloads the documents of one attempt from a server. All revisions are items of one job, so the
+// planner prefetches across batches, and one buffer covers documents and attachments.
+import pMap from 'p-map';
+import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
+import type { HttpDatabase } from '../couch-database.js';
+import { Job } from '../job.js';
+import type { PlannedRequest } from '../planned-request.js';
+import { canGunzip } from '../../../platform/gzip.js';
+import { matchByDocument } from '../../../protocol/bulk-get.js';
+import { averageDocBytes } from '../../../protocol/database-info.js';
+import { attachmentsOf, revisionOf } from '../../../protocol/revisions.js';
+import type { BulkGetResult, DatabaseInfo, Doc, RevisionRef } from '../../../protocol/types.js';
+import { awaitLater, throwIfAborted } from '../../../util/async.js';
+import { restoreAttachments } from '../../common/repair-attachments.js';
+import { totalStubBytes } from '../../common/attachment-stubs.js';
+import { maxBufferBytesOf } from '../../common/read-sizer.js';
+import type {
+  Downloader,
+  DownloaderOptions,
+  FetcherContext,
+  FetchJob,
+  FetchResult,
+} from '../../common/downloader.js';
+import { BulkAttachmentRequest } from '../attachments/bulk-attachments.js';
+import { readRevisions } from './read-revisions.js';
+import type { ResultsPart } from './results-stream.js';
+import { RevisionDownload } from './revision-download.js';
+import { findSharingDocs } from '../attachments/shared-downloads.js';
+
+/** Documents that are looked up in the target at once. */
+const MAX_CONCURRENT_LOOKUPS = 20;
+
+type Context = FetcherContext & { source: HttpDatabase };
+type Request = PlannedRequest<RevisionDownload>;
+
+export class PlannedDownloader implements Downloader {
+  readonly #context: Context;
+  readonly #options: DownloaderOptions;
+  #isTargetEmpty: boolean;
+  /** Is opened for the first revisions. By then, responses have shown what the server supports. */
+  #job: Promise<Job<RevisionDownload>> | undefined;
+
+  constructor(context: Context, options: DownloaderOptions) {
+    this.#context = context;
+    this.#options = options;
+    this.#isTargetEmpty = options.isTargetEmpty ?? false;
+  }
+
+  enqueue(revisions: readonly RevisionRef[]): FetchJob {
+    throwIfAborted(this.#options.signal);
+    const { source } = this.#context;
+    const queueing = awaitLater(this.#addToJob(revisions));
+    let remainingCount = revisions.length;
+    return {
+      get hasMore() {
+        return remainingCount > 0;
+      },
+      async next(waitForAll) {
+        const job = await queueing;
+        const downloads = await job.next(remainingCount, waitForAll);
+        // The app may have replaced a method since these were prefetched.
+        source.assertUsable();
+        remainingCount -= downloads.length;
+        const result: FetchResult = { docs: [], undelivered: [] };
+        for (const download of downloads) download.moveTo(result);
+        return result;
+      },
+    };
+  }
+
+  markTargetNonEmpty(): void {
+    this.#isTargetEmpty = false;
+  }
+
+  restoreAttachments(docs: Doc[]): Promise<boolean> {
+    return restoreAttachments(this.#context.target, docs, (doc) => this.#complete(doc));
+  }
+
+  async #addToJob(revisions: readonly RevisionRef[]): Promise<Job<RevisionDownload>> {
+    this.#job ??= this.#openJob(revisions.length);
+    const job = await this.#job;
+    job.enqueue(revisions.map((revision) => new RevisionDownload(revision, this.#context.source)));
+    return job;
+  }
+
+  async #openJob(firstCount: number): Promise<Job<RevisionDownload>> {
+    const { source, pluginOptions, stats } = this.#context;
+    const { readsLatest = false } = this.#options;
+    const [info, isCouchDB] = await Promise.all([
+      this.#waitForInfo(firstCount),
+      !readsLatest && (source.hasCouchDBFeed || source.isCouchDB()),
+    ]);
+    const job: Job<RevisionDownload> = new Job({
+      server: source,
+      settings: {
+        kind: 'read',
+        isLowPriority: this.#options.isLowPriority ?? false,
+        concurrency: pluginOptions.concurrency,
+        maxBufferBytes: maxBufferBytesOf(pluginOptions),
+        reportedDocBytes: info && averageDocBytes(info),
+        isCouchDB,
+        // Multipart responses hold attachments as CouchDB stores them, which may be gzipped.
+        allowsMultipart: (isCouchDB || readsLatest) && canGunzip(),
+      },
+      send: (request) => this.#send(request, job),
+      onItemFailure: (download, error) => download.recordFailure(error),
+      stats,
+      signal: this.#options.signal,
+    });
+    return job;
+  }
+
+  /**
+   * Returns the information with the size of the documents. If the feed was the login, that arrives a
+   * round trip after the first rows, so only a backlog waits for it.
+   */
+  async #waitForInfo(revisionCount: number): Promise<DatabaseInfo | undefined> {
+    const { source } = this.#context;
+    if (!source.hasCouchDBFeed) return source.cachedInfo();
+    if (revisionCount <= BUILTIN_BATCH_SIZE) return source.latestInfo;
+    // The CORS preflight fits into that wait.
+    if (this.#isTargetEmpty && !source.latestInfo) source.prepareReads();
+    return source.cachedInfo();
+  }
+
+  async #send(planned: Request, job: Job<RevisionDownload>): Promise<void> {
+    const { method, attachment, bulkGetPath } = planned.plan;
+    const isBulk = method === 'multipartAttachments' || method === 'inlineAttachments';
+    if (isBulk && bulkGetPath) return this.#readAttachments(planned, bulkGetPath);
+    if (attachment === undefined) return this.#readDocs(planned, job);
+    const { isNeeded } = this.#options;
+    if (isNeeded && planned.item.skipUnless(isNeeded)) return planned.report(planned.items);
+    const outcome = await planned.item.fetchAttachment(attachment, { ...this.#context, planned });
+    planned.report(planned.items, () => outcome);
+  }
+
+  async #readDocs(planned: Request, job: Job<RevisionDownload>): Promise<void> {
+    const revisions = planned.items.map(({ revision }) => revision);
+    const pending = new Set(planned.items);
+    const allResults: BulkGetResult[] = [];
+    const reports: Promise<void>[] = [];
+    const onPart = ({ results, byteCount, isLast }: ResultsPart) => {
+      allResults.push(...results);
+      const outcomeOf = matchByDocument(isLast ? allResults : results, revisions);
+      const answered: RevisionDownload[] = [];
+      for (const download of pending) {
+        const outcome = outcomeOf(download.revision);
+        // Only the whole response shows that it lacks a revision.
+        if (outcome.type !== 'found' && !isLast) continue;
+        download.recordRead(outcome);
+        pending.delete(download);
+        answered.push(download);
+      }
+      if (answered.some(({ docs }) => docs.length === 0)) this.#context.stats.recordRetry();
+      reports.push(awaitLater(this.#reportDocs(planned, answered, byteCount)));
+    };
+    const onWrapperError = (error: unknown) => job.end(error);
+    try {
+      await readRevisions(revisions, { ...this.#context, planned, onPart, onWrapperError });
+    } finally {
+      await Promise.all(reports);
+    }
+  }
+
+  async #reportDocs(
+    planned: Request,
+    downloads: RevisionDownload[],
+    byteCount: number,
+  ): Promise<void> {
+    const { target, stats } = this.#context;
+    const incomplete = downloads.filter(({ lacksAttachments }) => lacksAttachments);
+    if (!target.isRemote && !this.#isTargetEmpty) {
+      const lookUp = (download: RevisionDownload) => download.lookUpIn(target);
+      await pMap(incomplete, lookUp, { concurrency: MAX_CONCURRENT_LOOKUPS });
+    }
+    const sharingDocs = findSharingDocs(incomplete.flatMap(({ docs }) => docs));
+    for (const download of incomplete) {
+      download.recordSharing(sharingDocs);
+      const leaves = download.listLackingFiles();
+      for (const lacking of leaves) stats.progress.expectFiles(lacking);
+      if (this.#options.defersFiles && leaves.every(({ isLarge }) => isLarge))
+        download.defer(leaves);
+    }
+    stats.progress.recordRead(downloads.length, byteCount);
+    planned.report(downloads, ({ plannerOutcome }) => plannerOutcome, byteCount);
+  }
+
+  async #readAttachments(planned: Request, path: string): Promise<void> {
+    const docs = planned.items.flatMap((download) => download.docs);
+    const request = new BulkAttachmentRequest(docs, { ...this.#context, planned });
+    let isComplete = false;
+    try {
+      await request.send(path);
+      isComplete = true;
+    } finally {
+      const answered: RevisionDownload[] = [];
+      for (const download of planned.items) {
+        const [received] = download.docs.map((doc) => request.received.get(doc));
+        if (received) download.recordBulk(received);
+        if (received || isComplete) answered.push(download);
+      }
+      planned.report(answered, ({ plannerOutcome }) => plannerOutcome);
+    }
+  }
+
+  /** Downloads the attachments of a stored revision, in a job that passes the prefetched ones. */
+  async #complete(doc: Doc): Promise<Doc | undefined> {
+    const { source, stats } = this.#context;
+    const stubs = attachmentsOf(doc);
+    const download = new RevisionDownload(revisionOf(doc), source);
+    download.recordRead({ type: 'found', docs: [doc] });
+    const job = new Job<(typeof stubs)[number]>({
+      server: source,
+      settings: { kind: 'attachment' },
+      sizeOf: (stub) => totalStubBytes([stub]),
+      send: async (planned) => {
+        await download.fetchAttachment(stubs.indexOf(planned.item), { source, stats, planned });
+        planned.report(planned.items);
+      },
+      stats,
+      signal: this.#options.signal,
+    });
+    await job.run(stubs);
+    return download.lacksAttachments ? undefined : doc;
+  }
+}

@@ -1,0 +1,122 @@
+// Chooses the number of rows to request from a server's changes feed. Pages grow while requests
+// succeed. After repeated failures, they fall back to the request that PouchDB sends.
+import { builtinReadSize } from '../../../core/options.js';
+import type { PageParams } from '../../../protocol/changes.js';
+
+/** Rows of the first page. It is small, because nothing else can start before it has arrived. */
+export const FIRST_PAGE_ROWS = 1_000;
+
+/** Rows of later pages. They are large, because each one costs a round trip. */
+export const MAX_PAGE_ROWS = 4_000;
+
+/** The size of a row without a sequence, with one leaf and a UUID for its ID, rounded up. */
+const TYPICAL_ROW_BYTES = 128;
+
+/** Growth after each page. The second page already has the maximum size. */
+const GROWTH_FACTOR = 4;
+
+/** Growth after a fallback. It is slow, because the server or a proxy may have a limit. */
+const CAUTIOUS_GROWTH_FACTOR = 1.25;
+
+/**
+ * CouchDB computes a sequence for only one in this many rows. In a cluster, sequences are most of
+ * the cost of a page. If a page is truncated, the next one starts after its last sequence.
+ */
+const DEFAULT_SEQ_INTERVAL = 250;
+
+type PageSize = Pick<PageParams, 'limit' | 'seqInterval'>;
+
+export class PageSizer {
+  /** The app's `batch_size`, if it has set one. */
+  readonly #batchSize: number | undefined;
+  readonly #builtinRows: number;
+  #rows: number;
+  #maxRows = Infinity;
+  #hasFallenBack = false;
+  #supportsSeqInterval = false;
+
+  constructor(batchSize: number | undefined) {
+    this.#batchSize = batchSize;
+    this.#builtinRows = builtinReadSize(batchSize);
+    this.#rows = Math.max(FIRST_PAGE_ROWS, batchSize ?? 0);
+  }
+
+  get rows(): number {
+    return Math.min(this.#rows, this.#maxRows);
+  }
+
+  /** Whether requests should only have the parameters that PouchDB sends. */
+  get hasFallenBack(): boolean {
+    return this.#hasFallenBack;
+  }
+
+  get isLargerThanBuiltin(): boolean {
+    return this.rows > this.#builtinRows;
+  }
+
+  /** Only CouchDB supports `seq_interval`, and a filtered feed needs the sequence of every row. */
+  enableSeqInterval(): void {
+    this.#supportsSeqInterval = true;
+  }
+
+  /** Limits pages to the rows that fit into memory, until it is called again. */
+  setMaxRows(maxRows: number): void {
+    this.#maxRows = maxRows;
+  }
+
+  /**
+   * Returns the parameters of the next page.
+   *
+   * @param rowsRead - The number of rows so far. Batches are counted from the first one.
+   */
+  nextPage(rowsRead: number): PageSize {
+    return this.#alignedPage(this.rows, rowsRead);
+  }
+
+  /**
+   * Like {@link nextPage}, for a page of about `maxBytes`.
+   *
+   * @returns `undefined` if that is no larger than the next page, or requests have fallen back.
+   */
+  largePage(rowsRead: number, maxBytes: number): PageSize | undefined {
+    const rows = Math.floor(maxBytes / TYPICAL_ROW_BYTES);
+    return rows > this.rows && !this.#hasFallenBack ? this.#alignedPage(rows, rowsRead) : undefined;
+  }
+
+  /**
+   * The last row of each batch needs a sequence. CouchDB computes one whenever the number of rows
+   * left until `limit` is a multiple of `seq_interval` (fabric_view_changes), so the limit is
+   * aligned with the batches.
+   */
+  #alignedPage(rows: number, rowsRead: number): PageSize {
+    const seqInterval = this.#batchSize ?? DEFAULT_SEQ_INTERVAL;
+    const isUseful = seqInterval >= 2 && seqInterval <= rows;
+    if (!this.#supportsSeqInterval || this.#hasFallenBack || !isUseful) return { limit: rows };
+    const wholeIntervals = rows - (rows % seqInterval);
+    const alignment = seqInterval - 1 - (rowsRead % seqInterval);
+    return { limit: wholeIntervals + alignment, seqInterval };
+  }
+
+  /** @param receivedRows - The number of rows in the page that has just arrived. */
+  grow(receivedRows: number): void {
+    // A page that was not full does not show that the current size works.
+    if (this.#hasFallenBack && receivedRows < this.rows) return;
+    const factor = this.#hasFallenBack ? CAUTIOUS_GROWTH_FACTOR : GROWTH_FACTOR;
+    this.#rows = Math.max(this.#rows, Math.min(MAX_PAGE_ROWS, Math.ceil(this.#rows * factor)));
+  }
+
+  /** Undoes one step of growth, but stays at or above PouchDB's page size. */
+  shrink(): void {
+    this.#rows = Math.max(this.#builtinRows, Math.ceil(this.rows / GROWTH_FACTOR));
+  }
+
+  /** Goes below PouchDB's page size, because even that has failed. */
+  halve(): void {
+    this.#rows = Math.ceil(this.rows / 2);
+  }
+
+  fallBack(): void {
+    this.#hasFallenBack = true;
+    this.#rows = Math.min(this.#rows, this.#builtinRows);
+  }
+}

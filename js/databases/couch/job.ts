@@ -1,0 +1,232 @@
+// Connects a list of items to the planner, which decides how they are requested (src/planner.rs).
+//
+// The planner only sees their indexes and sizes. IDs, bodies and errors stay here, because another
+// JSON parser could change large integers, lone surrogates or the order of keys.
+import type {
+  Engine,
+  EngineFetch,
+  HostFailure,
+  JobHost,
+  JobSettings,
+  RequestPlan,
+} from '../../../pkg/engine.js';
+import { plannerOf } from '../../engine/planners.js';
+import { onTrap } from '../../engine/trap-guard.js';
+import {
+  hasPluginCode,
+  InvalidPartError,
+  isWrongPassword,
+  RestartRequiredError,
+} from '../../core/errors.js';
+import { CutoffError } from '../../http/body.js';
+import { classifyError, responseStatusOf, retryAfterOf } from '../../http/error-classes.js';
+import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.js';
+import { isNodeBuild } from '../../platform/environment.js';
+import { isWrapped } from '../../pouchdb-internals/wrappers.js';
+import type { StatsCollector } from '../../core/stats.js';
+import {
+  cancelledError,
+  createChildController,
+  createDeferred,
+  onAbort,
+} from '../../util/async.js';
+import { PlannedRequest } from './planned-request.js';
+import type { Server } from '../common/transfer.js';
+
+/** Over HTTP/1.1, browsers open this many connections to a server. Node has no limit. */
+const BROWSER_CONNECTIONS = 6;
+
+export interface JobOptions<Item> {
+  server: Server;
+  settings: Pick<JobSettings, 'kind'> & Partial<JobSettings>;
+  /** Returns the bytes that an item adds to a request or a response, if they are known. */
+  sizeOf?: (item: Item) => number;
+  /** Sends one request without retries, and reports the outcome of each item to it. */
+  send: (request: PlannedRequest<Item>) => Promise<void>;
+  /** Is called before the next request if an item keeps failing on its own. Must not throw. */
+  onItemFailure?: (item: Item, error: unknown) => void;
+  /** Counts the retries. */
+  stats?: StatsCollector;
+  /** Ends the job. It holds WebAssembly memory until then, or until {@link Job.end} is called. */
+  signal: AbortSignal;
+}
+
+interface Entry<Item> {
+  readonly item: Item;
+  /** The error of the item's latest failed request. */
+  error?: unknown;
+}
+
+/** The items must be distinct values. */
+export class Job<Item> {
+  readonly #options: JobOptions<Item>;
+  readonly #engine: Engine;
+  readonly #id: number;
+  readonly #controller: AbortController;
+  /** The items that are not delivered yet. */
+  readonly #entries: Entry<Item>[] = [];
+  /** The planner's index of the first entry. */
+  #firstIndex = 0;
+  #delivery = createDeferred<Item[]>();
+  #error: unknown;
+  /** The requests in flight that the planner has cut off. */
+  readonly #cutOffIds = new Set<number>();
+  #latestRequest: Promise<unknown> | undefined;
+
+  /** @throws {RestartRequiredError} if the engine has trapped. */
+  constructor(options: JobOptions<Item>) {
+    const { server, settings, signal } = options;
+    this.#options = options;
+    this.#engine = plannerOf(server.pouch);
+    this.#controller = createChildController(signal);
+    this.#id = this.#engine.open({ ...defaultSettings(server), ...settings }, this.#createHost());
+    const removeTrapListener = onTrap(({ message }) => this.end(new RestartRequiredError(message)));
+    onAbort(this.#controller.signal, () => {
+      removeTrapListener();
+      this.#delivery.resolve([]);
+      this.#engine.close(this.#id);
+    });
+  }
+
+  /**
+   * Requests all of `items`, and ends the job.
+   *
+   * @throws like {@link next}, but only once an upload in flight has been reported.
+   */
+  async run(items: readonly Item[]): Promise<void> {
+    try {
+      this.enqueue(items);
+      while (this.#entries.length > 0) await this.next(this.#entries.length, true);
+    } finally {
+      if (this.#options.settings.kind === 'write') await this.#latestRequest;
+      this.end();
+    }
+  }
+
+  /** Queues items. The planner starts to request them at once. */
+  enqueue(items: readonly Item[]): void {
+    const { sizeOf = () => 0 } = this.#options;
+    const sizes = items.map(sizeOf);
+    for (const item of items) this.#entries.push({ item });
+    this.#engine.enqueue(this.#id, sizes);
+  }
+
+  /**
+   * Releases the previous items, and returns the next ones that need no further request, in order.
+   * Only one call may be pending.
+   *
+   * @param waitForAll - Wait for `maxCount` items, or for as many as fit into half of the buffer.
+   * @throws {RestartRequiredError} if the planned route can no longer be used.
+   * @throws if the server fails for all items, or the signal aborts.
+   */
+  async next(maxCount: number, waitForAll: boolean): Promise<Item[]> {
+    this.#throwIfEnded();
+    this.#delivery = createDeferred();
+    this.#engine.awaitDelivery(this.#id, maxCount, waitForAll);
+    const items = await this.#delivery.promise;
+    this.#throwIfEnded();
+    return items;
+  }
+
+  /** Plans no further request, aborts the downloads, and makes {@link next} throw `error`. */
+  end(error?: unknown): void {
+    if (this.#controller.signal.aborted) return;
+    this.#error = error;
+    this.#controller.abort();
+  }
+
+  #throwIfEnded(): void {
+    if (!this.#controller.signal.aborted) return;
+    const error: unknown = this.#error ?? cancelledError();
+    throw error;
+  }
+
+  #createHost(): JobHost {
+    const { server, onItemFailure } = this.#options;
+    return {
+      send: (plan, fetch) => {
+        const request = this.#send(plan, fetch);
+        this.#latestRequest = request;
+        return request;
+      },
+      cutOff: (id) => this.#cutOffIds.add(id),
+      probe: () => server.probe(),
+      disable: (method) => {
+        server.log.warn(`${method} requests failed; avoiding them for a while`);
+      },
+      failItem: (index) => {
+        const { item, error } = this.#entryAt(index);
+        onItemFailure?.(item, error);
+      },
+      deliver: (count) => {
+        this.#firstIndex += count;
+        this.#delivery.resolve(this.#entries.splice(0, count).map(({ item }) => item));
+      },
+      fail: (index) => this.end(this.#entryAt(index).error),
+    };
+  }
+
+  #entryAt(index: number): Entry<Item> {
+    const entry = this.#entries[index - this.#firstIndex];
+    if (!entry) throw new RangeError(`The planner referred to the unknown item ${index}`);
+    return entry;
+  }
+
+  async #send(plan: RequestPlan, fetch: EngineFetch): Promise<HostFailure | undefined> {
+    const { server, send } = this.#options;
+    const { signal } = this.#controller;
+    if (signal.aborted) return undefined;
+    const entries = plan.items.map((index) => this.#entryAt(index));
+    const indexes = new Map(plan.items.map((index) => [this.#entryAt(index).item, index]));
+    const job = { engine: this.#engine, jobId: this.#id, server, signal };
+    const isCutOff = () => this.#cutOffIds.has(plan.id);
+    const request = new PlannedRequest({ ...job, plan, indexes, fetch, isCutOff });
+    try {
+      server.assertUsable();
+      await send(request);
+      return undefined;
+    } catch (thrown) {
+      const error = thrown || new Error('The request failed without a reason');
+      for (const entry of entries) entry.error = error;
+      this.#handleFailure(error);
+      return describeFailure(error, request.keptBytes);
+    } finally {
+      this.#cutOffIds.delete(plan.id);
+    }
+  }
+
+  #handleFailure(error: unknown): void {
+    // A password must not be sent again, because CouchDB locks the account after repeated failures.
+    if (isWrongPassword(error) || error instanceof RestartRequiredError) this.end(error);
+    if (this.#controller.signal.aborted || error instanceof CutoffError) return;
+    this.#options.stats?.recordRetry();
+    this.#options.server.log.debug('A request failed', error);
+  }
+}
+
+function defaultSettings(server: Server): Omit<JobSettings, 'kind'> {
+  return {
+    isLowPriority: false,
+    concurrency: undefined,
+    connections: isNodeBuild() ? BUILTIN_BATCH_SIZE : BROWSER_CONNECTIONS,
+    maxBufferBytes: DEFAULT_MAX_BUFFER_BYTES,
+    stallTimeoutMs: server.stallTimeoutMs,
+    roundTripMs: server.transport.roundTripMs ?? 0,
+    reportedDocBytes: undefined,
+    isCouchDB: false,
+    allowsMultipart: false,
+    streamsResponses: server.transport.streamsResponses,
+    streamsResults: server.transport.streamsResponses && !isWrapped(server.pouch, 'bulkGet'),
+    maxFailures: undefined,
+  };
+}
+
+function describeFailure(error: unknown, keptBytes: number): HostFailure {
+  return {
+    errorClass: error instanceof InvalidPartError ? 'invalidPart' : classifyError(error),
+    status: responseStatusOf(error),
+    retryAfterMs: retryAfterOf(error),
+    isFromApp: !hasPluginCode(error),
+    keptBytes,
+  };
+}

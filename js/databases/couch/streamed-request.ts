@@ -1,0 +1,144 @@
+// A planned download, whose response is read while it arrives. It reports its progress to the
+// planner, and fails if no data arrives for too long.
+import type { HttpDatabase } from './couch-database.js';
+import type { PlannedRequest } from './planned-request.js';
+import { abortedError, type RequestContext } from '../../core/errors.js';
+import {
+  bodyOf,
+  CutoffError,
+  parseJsonResponse,
+  responseError,
+  streamText,
+  type ProgressCallback,
+} from '../../http/body.js';
+import { Deadline } from '../../http/deadline.js';
+import { isNetworkError, isTimeout, markAsNetworkError } from '../../http/error-classes.js';
+import type { AdapterInit, HttpResponse } from '../../http/types.js';
+import type { StatsCollector } from '../../core/stats.js';
+
+export interface DownloadContext {
+  source: HttpDatabase;
+  planned: PlannedRequest;
+  stats: StatsCollector;
+}
+
+/** Send it exactly once. */
+export class StreamedRequest {
+  readonly context: RequestContext;
+  readonly #download: DownloadContext;
+  readonly #deadline: Deadline;
+  /** Applies until there is a response whose body shows its progress. */
+  #graceMs: number;
+  #hasEnded = false;
+
+  /** @param operation - What the request is for. Used in error messages. */
+  constructor(operation: string, download: DownloadContext) {
+    const { source, planned } = download;
+    this.context = { operation, url: source.baseUrl };
+    this.#download = download;
+    this.#graceMs = source.abortGraceMs;
+    const { timeoutMs } = planned.plan;
+    this.#deadline = new Deadline({ context: this.context, timeoutMs, signal: planned.signal });
+  }
+
+  /** The size at which the response should be cut off, if any. */
+  get maxResponseBytes(): number | undefined {
+    return this.#download.planned.plan.maxResponseBytes;
+  }
+
+  /**
+   * @param readResponse - Reads a successful response with {@link read} or {@link readWhole}.
+   * @throws {FastSyncError} for an error status, a timeout or a network error.
+   * @throws whatever the app's `fetch` or `readResponse` throws.
+   */
+  async send<T>(
+    path: string,
+    init: Partial<AdapterInit>,
+    readResponse: (response: HttpResponse) => Promise<T>,
+  ): Promise<T> {
+    try {
+      const response = await this.#fetch(path, init);
+      return await readResponse(response).catch((error: unknown) => this.#failBody(error));
+    } finally {
+      this.#hasEnded = true;
+      this.#deadline.end();
+    }
+  }
+
+  /** Like {@link send}, for a response that holds a JSON object or array. */
+  sendForJson(path: string, init: Partial<AdapterInit>): Promise<Record<string, unknown>> {
+    return this.send(path, init, async (response) => {
+      const text = await this.read((onData) => streamText(response, onData));
+      return parseJsonResponse(response, text, this.context);
+    });
+  }
+
+  /**
+   * Reads the body, or a part of it.
+   *
+   * @param readBody - Must call `onData` whenever data arrives.
+   */
+  read<T>(readBody: (onData: ProgressCallback) => Promise<T>): Promise<T> {
+    return this.#withTimeout(() => readBody((byteCount) => this.recordData(byteCount)));
+  }
+
+  /** Reads a body that shows no progress. As in PouchDB, that has no timeout. */
+  readWhole<T>(readBody: () => Promise<T>): Promise<T> {
+    return this.#withTimeout(readBody, Infinity);
+  }
+
+  recordData(byteCount: number): void {
+    const { source, planned, stats } = this.#download;
+    this.assertActive();
+    this.#deadline.recordData();
+    source.outages.recordData();
+    stats.recordBytesReceived(byteCount);
+    planned.reportProgress(byteCount);
+  }
+
+  /** @throws once the request has ended. The app's `fetch` may ignore an abort, and deliver more. */
+  assertActive(): void {
+    if (this.#hasEnded) throw abortedError(this.context);
+  }
+
+  async #fetch(path: string, init: Partial<AdapterInit>): Promise<HttpResponse> {
+    const { source, planned } = this.#download;
+    const settings = {
+      ...init.settings,
+      ...planned.announce(path, init.method),
+      operation: this.context.operation,
+      deadline: this.#deadline,
+      isCountedByCaller: true,
+    };
+    const response = await this.#withTimeout(() => source.fetch(path, { ...init, settings }));
+    if (bodyOf(response)) this.#graceMs = 0;
+    if (response.ok) return response;
+    const text = await this.#withTimeout(() =>
+      streamText(response, () => this.#deadline.recordData()),
+    );
+    throw responseError(response, text, this.context);
+  }
+
+  /** Closes the connection, so that the unread rest of the response does not occupy it. */
+  #failBody(error: unknown): never {
+    const { source, planned } = this.#download;
+    this.#deadline.abort();
+    const wasIntended = planned.signal.aborted || error instanceof CutoffError;
+    if (!wasIntended && isTimeout(error)) source.outages.recordInterruption();
+    if (!wasIntended && isNetworkError(error)) source.outages.recordFailure();
+    throw error;
+  }
+
+  async #withTimeout<T>(
+    step: () => Promise<T>,
+    timeoutMs = this.#download.planned.plan.timeoutMs,
+  ): Promise<T> {
+    try {
+      return await this.#deadline.run(step, { timeoutMs, graceMs: this.#graceMs });
+    } catch (error) {
+      // If the connection breaks while a body is read, the platform's error has no status.
+      if (!isTimeout(error)) markAsNetworkError(error);
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,194 @@
+// Uploads documents to a server. The planner divides them into requests, and keeps their order.
+//
+// Attachments that the server has are sent as stubs. If that fails, the document is sent as PouchDB
+// would send it, before any later one.
+import { isDenial, RestartRequiredError } from '../../../core/errors.js';
+import { isPermanent, retryAfterOf } from '../../../http/error-classes.js';
+import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
+import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
+import type { DiffFunction } from '../../../protocol/diff-result.js';
+import { attachmentsOf, docsToLeaves, revisionOf } from '../../../protocol/revisions.js';
+import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
+import { MIN_LARGE_BYTES } from '../../common/lacking-files.js';
+import { Job } from '../job.js';
+import type { PlannedRequest } from '../planned-request.js';
+import type { Server, TransferSettings, WriteRequest } from '../../common/transfer.js';
+import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
+import { binaryByteLengthOf, UploadEncoder } from './upload-encoding.js';
+import { copyWithStubs, removeCopies } from './upload-stubs.js';
+import type { WriteTally } from '../../common/write-tally.js';
+
+const OPERATION = 'Writing documents';
+
+/** Ends a job, so that the next one sends the original of a copy, or leaves out a failed leaf. */
+class OutdatedJobError extends Error {}
+
+/** The upload of one group of documents. */
+interface Upload {
+  tally: WriteTally;
+  signal: AbortSignal;
+  isLowPriority: boolean;
+  /**
+   * Copies with stubs, by their originals. A copy is removed unless the server accepts it, so that
+   * the app only sees the errors and denials of the original.
+   */
+  stubCopies: Map<Doc, Doc>;
+  /** The documents that were sent again after an error row. */
+  retriedDocs: Set<Doc>;
+  encoder: UploadEncoder;
+}
+
+export class Uploader {
+  readonly #target: Server;
+  readonly #settings: TransferSettings;
+  readonly #diff: DiffFunction;
+  readonly #compressor: UploadCompressor;
+
+  constructor(target: Server, settings: TransferSettings, diff: DiffFunction) {
+    this.#target = target;
+    this.#settings = settings;
+    this.#diff = diff;
+    this.#compressor = new UploadCompressor(target, settings, diff);
+  }
+
+  /**
+   * Uploads the unresolved documents of `tally`, and records the responses in it.
+   *
+   * @returns The error that has ended the upload early, if any.
+   */
+  async upload(tally: WriteTally, request: WriteRequest): Promise<unknown> {
+    const { batch_size: batchSize = BUILTIN_BATCH_SIZE } = this.#settings.options;
+    try {
+      const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
+      const { signal, isLowPriority = false } = request;
+      const upload = {
+        tally,
+        stubCopies,
+        signal,
+        isLowPriority,
+        retriedDocs: new Set<Doc>(),
+        encoder: new UploadEncoder(),
+      };
+      if (request.isDiffAssumed) await this.#skipPresent(upload);
+      for (const docs of splitAtDesignDocs(tally.unresolvedDocs, batchSize)) {
+        await this.#sendInOrder(docs, upload);
+      }
+      return undefined;
+    } catch (error) {
+      return error;
+    }
+  }
+
+  /** Another tab may have uploaded large documents, or a replication just before it ended. */
+  async #skipPresent({ tally, stubCopies, signal }: Upload): Promise<void> {
+    const docs = tally.unresolvedDocs.filter((doc) => isLarge(stubCopies.get(doc) ?? doc));
+    if (docs.length === 0) return;
+    const { failureCount } = this.#target.outages;
+    const { missing, failed } = await this.#diff(docsToLeaves(docs), signal);
+    const isPresent = (doc: Doc) =>
+      !missing.has(revisionOf(doc)) && !failed.some(({ id }) => id === doc._id);
+    tally.recordUpload(docs.filter(isPresent), [], failureCount);
+  }
+
+  /** Each round resolves documents, or removes copies with stubs. */
+  async #sendInOrder(docs: Doc[], upload: Upload): Promise<void> {
+    const { tally, stubCopies, signal } = upload;
+    const remaining = () => docs.filter((doc) => tally.isUnresolved(doc));
+    while (remaining().length > 0) {
+      try {
+        await this.#runJob(remaining(), upload);
+      } catch (error) {
+        if (error instanceof OutdatedJobError) continue;
+        const hasStubs = remaining().some((doc) => stubCopies.has(doc));
+        if (!hasStubs || signal.aborted || !(await this.#mayOriginalsSucceed(error))) throw error;
+        this.#target.log.debug('An upload with stubs failed; uploading their data', error);
+        stubCopies.clear();
+      }
+    }
+  }
+
+  async #mayOriginalsSucceed(error: unknown): Promise<boolean> {
+    if (error instanceof RestartRequiredError || retryAfterOf(error) !== undefined) return false;
+    // This includes a 412 for a stub.
+    if (isPermanent(error)) return !(await this.#target.isRefusing());
+    return (await this.#target.probe()) === 'responding';
+  }
+
+  async #runJob(docs: Doc[], upload: Upload): Promise<void> {
+    const { tally, signal, stubCopies } = upload;
+    const job: Job<Doc> = new Job({
+      server: this.#target,
+      settings: { kind: 'write', isLowPriority: upload.isLowPriority },
+      sizeOf: (doc) => upload.encoder.measure(stubCopies.get(doc) ?? doc),
+      send: async (request) => {
+        const hasFailedLeaf = request.items.some((doc) => !tally.isUnresolved(doc));
+        if (hasFailedLeaf) job.end(new OutdatedJobError());
+        else await this.#send(job, request, upload);
+      },
+      onItemFailure: (doc, error) => {
+        if (stubCopies.has(doc)) return discardCopies(job, upload, [doc]);
+        tally.recordFailure(doc, error);
+      },
+      stats: this.#settings.stats,
+      signal,
+    });
+    await job.run(docs);
+  }
+
+  async #send(job: Job<Doc>, request: PlannedRequest<Doc>, upload: Upload): Promise<void> {
+    const { tally, stubCopies, retriedDocs } = upload;
+    const { failureCount } = this.#target.outages;
+    const docs = request.items;
+    const rejections = await this.#postBulkDocs(job, request, upload);
+    const rejectedDocs = selectRejected(docs, rejections);
+    const hasRejectedCopy = rejectedDocs.some((doc) => stubCopies.has(doc));
+    // One error row does not show that a document keeps failing, so later ones wait for a retry.
+    const errorRows = rejections.filter((row) => !isDenial(row));
+    const hasNewError = selectRejected(docs, errorRows).some((doc) => !retriedDocs.has(doc));
+
+    if (hasRejectedCopy || hasNewError) {
+      // The other rejections may follow from that one, so those documents are sent again too.
+      const acceptedDocs = docs.filter((doc) => !rejectedDocs.includes(doc));
+      tally.recordUpload(acceptedDocs, [], failureCount);
+      this.#settings.stats.recordRetry();
+      if (hasRejectedCopy) discardCopies(job, upload, rejectedDocs);
+      else for (const doc of rejectedDocs) retriedDocs.add(doc);
+    } else {
+      tally.recordUpload(docs, rejections, failureCount);
+    }
+    request.report(docs, (doc) => (tally.isUnresolved(doc) ? 'error' : 'done'));
+  }
+
+  /** Returns the results of the rejected documents. */
+  async #postBulkDocs(
+    job: Job<Doc>,
+    request: PlannedRequest<Doc>,
+    { stubCopies, encoder, signal }: Upload,
+  ): Promise<BulkDocsResult[]> {
+    const docs = request.items.map((doc) => stubCopies.get(doc) ?? doc);
+    const post: BulkDocsRequest['post'] = async (body, headers) => {
+      const settings = { operation: OPERATION, isUpload: true, headers };
+      const response = await request.postJson('_bulk_docs', body, settings);
+      this.#settings.stats.recordBytesSent(body.length);
+      return findRejections(response, docs, { operation: OPERATION, url: this.#target.baseUrl });
+    };
+    const jsonParts = await encoder.encode(docs);
+    const endUpload = (error: unknown) => job.end(error);
+    return this.#compressor.send({ docs, jsonParts, signal, post, endUpload });
+  }
+}
+
+/** Ends the job, so that the next one sends these documents with the data of their attachments. */
+function discardCopies(job: Job<Doc>, { stubCopies }: Upload, rejectedDocs: Doc[]): void {
+  for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
+  job.end(new OutdatedJobError());
+}
+
+/** Whether the document is worth a diff if the server may have it. */
+function isLarge(doc: Doc): boolean {
+  return binaryByteLengthOf(attachmentsOf(doc)) >= MIN_LARGE_BYTES;
+}
+
+function selectRejected(docs: Doc[], rejections: BulkDocsResult[]): Doc[] {
+  return docs.filter(({ _id }) => rejections.some(({ id }) => id === _id));
+}

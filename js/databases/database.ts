@@ -1,0 +1,230 @@
+// The interface of a database. The defaults go through the app's PouchDB instance, and HttpDatabase
+// overrides them with the plugin's own requests.
+import { RestartRequiredError } from '../core/errors.js';
+import type { OutageDetector } from '../http/outage-detector.js';
+import type { RetryOptions } from '../http/retry.js';
+import type { Log } from '../core/log.js';
+import { findUnreadableAttachments } from '../pouchdb-internals/adapters/attachment-storage.js';
+import type { MethodName } from '../pouchdb-internals/builtin-code.js';
+import type { ArgsOf, Method, PouchInstance } from '../pouchdb-internals/members.js';
+import {
+  isBuiltinHttpMethod,
+  isBuiltinMethod,
+  isWrapped,
+  withWrappers,
+} from '../pouchdb-internals/wrappers.js';
+import { isEmptyDatabase, purgeCountOf } from '../protocol/database-info.js';
+import { missingInFeedOrder, type DiffFunction } from '../protocol/diff-result.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
+import type {
+  Attachment,
+  DatabaseInfo,
+  Doc,
+  NewDoc,
+  RevsDiff,
+  RevsDiffRequest,
+  Seq,
+} from '../protocol/types.js';
+import { throwIfAborted } from '../util/async.js';
+import { getProperty } from '../util/guards.js';
+import type { TransferSettings, WriteFunction } from './common/transfer.js';
+
+export type CheckpointRetryOptions = Omit<RetryOptions, 'log' | 'outages'>;
+
+export abstract class BaseDatabase {
+  /** The app's instance. */
+  readonly pouch: PouchInstance;
+  readonly log: Log;
+  /** Also true for a remote adapter that is not known to be PouchDB's own. */
+  abstract readonly isRemote: boolean;
+  /** Observes the plugin's own requests. `undefined` if it sends none. */
+  abstract readonly outages: OutageDetector | undefined;
+  /** The number of responses with status 202. See write-quorum.ts. */
+  abstract readonly quorumMissCount: number;
+  #initialPurgeCount: number | undefined;
+  #latestPurgeCount: number | undefined;
+
+  constructor(pouch: PouchInstance, log: Log) {
+    this.pouch = pouch;
+    this.log = log;
+  }
+
+  /** Whether the method is PouchDB's own, with or without wrappers. */
+  isUnmodified(name: MethodName): boolean {
+    return this.isRemote
+      ? isBuiltinHttpMethod(this.pouch, name)
+      : isBuiltinMethod(this.pouch, name);
+  }
+
+  /** The number of failed requests, during any of which the server may have been restored. */
+  get failureCount(): number {
+    return this.outages?.failureCount ?? 0;
+  }
+
+  /** Why the planned route has to be left, if it has to. Once it is set, it stays set. */
+  get whyUnusable(): string | undefined {
+    return undefined;
+  }
+
+  /**
+   * Call this before each request of the planned route, and before a prefetched result is used.
+   *
+   * @throws {RestartRequiredError} if the engine has trapped, or the app has replaced a method.
+   */
+  assertUsable(): void {
+    const reason = this.whyUnusable;
+    if (reason) throw new RestartRequiredError(reason);
+  }
+
+  /** Aborts the plugin's own requests. The app's instance stays open. */
+  close(): void {}
+
+  /** Aborts the plugin's own requests and forgets their results, because the network has changed. */
+  resetConnections(): void {}
+
+  /** @throws if the app has closed its instance, which the plugin's own requests would not notice. */
+  assertOpen(): void {
+    // This is the error of PouchDB's methods (`adapterFun` in pouchdb-utils).
+    if (this.isRemote && this.pouch._closed) throw new Error('database is closed');
+  }
+
+  /** Prepares the connection, so that the first read of documents is faster. */
+  prepareReads(): void {}
+
+  /** Rewrites an error of the plugin's own requests in place, before the app sees it. */
+  async explainError(_error: unknown): Promise<void> {}
+
+  /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
+  get hasCustomFeed(): boolean {
+    return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
+  }
+
+  abstract id(): Promise<string>;
+  abstract info(): Promise<DatabaseInfo>;
+  abstract isCouchDB(): Promise<boolean>;
+
+  /** Like {@link info}, but may give up and return `undefined`. */
+  optionalInfo(): Promise<DatabaseInfo | undefined> {
+    return this.info();
+  }
+
+  /** If {@link info} is cached, starts it in the background, unless it was requested before. */
+  prefetchInfo(): void {}
+
+  /** Makes the next {@link info} call ask the database. */
+  forgetInfo(): void {}
+
+  /** Whether a server may have purged a revision. True until {@link info} has shown no purge. */
+  get mayHavePurges(): boolean {
+    return this.isRemote && this.#latestPurgeCount !== 0;
+  }
+
+  /** The number of purges in the first result of {@link info}, or `Infinity` before there is one. */
+  get initialPurgeCount(): number {
+    return this.#initialPurgeCount ?? Infinity;
+  }
+
+  /** The number of purges in the latest result of {@link info}, or 0 before there is one. */
+  get purgeCount(): number {
+    return this.#latestPurgeCount ?? 0;
+  }
+
+  protected recordPurgeCount(info: DatabaseInfo): void {
+    this.#latestPurgeCount = purgeCountOf(info);
+    this.#initialPurgeCount ??= this.#latestPurgeCount;
+  }
+
+  /** Checks that the database exists, and creates it if PouchDB would. */
+  async ensureExists(): Promise<void> {}
+
+  /** Whether nothing was ever written to the database. False if that cannot be determined. */
+  async isEmpty(): Promise<boolean> {
+    try {
+      const info = await this.optionalInfo();
+      return info !== undefined && isEmptyDatabase(info);
+    } catch (error) {
+      this.log.debug('Checking for an empty database failed; assuming that it is not', error);
+      return false;
+    }
+  }
+
+  /** Settles like `download`, unless the database is found to be down before the signal aborts. */
+  rejectOnOutage<T>(download: Promise<T>, _signal: AbortSignal): Promise<T> {
+    return download;
+  }
+
+  /**
+   * Compares revisions, without retries. A server gets one request.
+   *
+   * @param signal - Stops a local database between two slices.
+   */
+  abstract revsDiff(request: RevsDiffRequest, signal?: AbortSignal): Promise<RevsDiff>;
+
+  /** The app's own `revsDiff` may exclude documents, so it has to see every change. */
+  get canSkipDiff(): boolean {
+    return this.isUnmodified('revsDiff');
+  }
+
+  /** Keep the function for all attempts, because it may adapt the size of its requests. */
+  createDiff(_settings: TransferSettings): DiffFunction {
+    return async (rows, signal) => {
+      throwIfAborted(signal);
+      const diff = await this.revsDiff(toRevsDiffRequest(rows), signal);
+      return { missing: missingInFeedOrder(diff, rows), failed: [] };
+    };
+  }
+
+  /** Returns the attachments of `docs` that must not be read with `getAttachment`. Never rejects. */
+  async findUnreadableAttachments(docs: Doc[]): Promise<Attachment[]> {
+    // The app's replacement may store the data elsewhere.
+    if (!this.isUnmodified('getAttachment')) return [];
+    const unreadable = await findUnreadableAttachments(this.pouch, docs).catch(
+      this.log.ignoreFailureOf('Looking for lost attachments'),
+    );
+    return unreadable ?? [];
+  }
+
+  /** Like {@link createDiff}, for writes. Call the function through {@link wrapBulkDocs}. */
+  abstract createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction;
+
+  /** Returns `bulkDocs` for one call, with the app's code around or instead of `implementation`. */
+  wrapBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'> {
+    return withWrappers(this.pouch, 'bulkDocs', implementation, isReplicatedWrite);
+  }
+
+  /** Returns which of these documents the app's own `bulkDocs` has accepted, but not written. */
+  async findDropped(docs: Doc[]): Promise<RevisionSet> {
+    if (docs.length === 0 || this.isUnmodified('bulkDocs')) return new RevisionSet();
+    const diff = await this.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
+    return new RevisionSet(missingRevisionsOf(diff));
+  }
+
+  /** Writes documents only to see the status of the response. Does nothing if that is hidden. */
+  async probeQuorum(_docs: NewDoc[]): Promise<void> {}
+
+  /** Reads a checkpoint document. As with PouchDB's replicator, the app's wrappers see the call. */
+  abstract getCheckpoint(id: string): Promise<Doc>;
+  abstract putCheckpoint(checkpoint: NewDoc): Promise<void>;
+
+  /** Runs a task that reads or writes a checkpoint. Only the plugin's own requests are retried. */
+  withCheckpointRetries<T>(task: () => Promise<T>, _options: CheckpointRetryOptions): Promise<T> {
+    return task();
+  }
+
+  /** An app that has replaced `put` expects to see a checkpoint for every batch. */
+  get needsEveryCheckpoint(): boolean {
+    return !this.isUnmodified('put');
+  }
+
+  /**
+   * Returns the latest sequence up to `seq` before which no further change can appear, or
+   * `undefined` while another tab may write at any sequence.
+   */
+  abstract stableSeq(seq: Seq): Promise<Seq | undefined>;
+}
+
+/** Whether the wrappers have left the call as it was, apart from its documents. */
+function isReplicatedWrite(...[request, options]: ArgsOf<'bulkDocs'>): boolean {
+  return request.new_edits === false && !getProperty(options, 'new_edits');
+}

@@ -1,0 +1,74 @@
+// Chooses the route of a PouchDB instance: HttpDatabase is the planned one, and PouchDatabase the
+// plain one.
+import { loadEngine } from '../engine/load-engine.js';
+import { messageOf } from '../core/errors.js';
+import type { Log } from '../core/log.js';
+import { getHttpOrigin } from '../pouchdb-internals/builtin-code.js';
+import type { PouchInstance } from '../pouchdb-internals/members.js';
+import type { Options } from '../public-types.js';
+import type { StatsCollector } from '../core/stats.js';
+import { findBypassedCode, HttpDatabase } from './couch/couch-database.js';
+import { PouchDatabase } from './pouch/pouch-database.js';
+import { resolveEndpoint } from './common/private-adapter.js';
+import { RemotePouchDatabase } from './pouch/remote-pouch-database.js';
+
+/** Either implementation of the interface in database.ts. */
+export type Database = HttpDatabase | PouchDatabase;
+
+export interface OpenOptions {
+  /** Counts the requests to a remote database. */
+  stats: StatsCollector;
+  log: Log;
+  pluginOptions?: Options;
+}
+
+/** Waits for the engine, but sends no request. Close the result when it is no longer needed. */
+export async function chooseRoute(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
+  const { stats, log, pluginOptions = {} } = options;
+  if (!pouch._remote) return new PouchDatabase(pouch, log);
+  const origin = getHttpOrigin(pouch);
+  const endpoint = origin && (await resolveEndpoint(pouch, origin));
+  if (!endpoint)
+    return new RemotePouchDatabase(pouch, log, "the adapter is not known to be PouchDB's own");
+  const reason =
+    findBypassedCode(pouch) ?? (await loadEngine(log).then(() => undefined, messageOf));
+  if (reason !== undefined) return new RemotePouchDatabase(pouch, log, reason);
+  return new HttpDatabase({ pouch, origin, endpoint, pluginOptions, stats, log });
+}
+
+/** Returns the database, or its plain route if the planned one can no longer be used. */
+export function usableRouteOf(database: Database): Database {
+  const { pouch, log, whyUnusable: reason } = database;
+  return reason ? new RemotePouchDatabase(pouch, log, reason) : database;
+}
+
+/** Runs a task with a database, and once more if it fails because the planned route has ended. */
+export async function withRoute<T>(
+  pouch: PouchInstance,
+  options: OpenOptions,
+  task: (database: Database) => Promise<T>,
+): Promise<T> {
+  const database = await chooseRoute(pouch, options);
+  try {
+    return await task(database);
+  } catch (error) {
+    if (!database.whyUnusable) throw error;
+  } finally {
+    database.close();
+  }
+  return task(usableRouteOf(database));
+}
+
+/** Whether the database is a server on the plain route. */
+export function isPlainRemote(database: Database): database is RemotePouchDatabase {
+  return database instanceof RemotePouchDatabase;
+}
+
+/** Whether the database is on this device. A {@link PouchDatabase} may be remote too. */
+export function isLocal(database: Database): database is PouchDatabase & { isRemote: false } {
+  return !database.isRemote;
+}
+
+export function hasRevisionTrees(database: Database): database is PouchDatabase {
+  return database instanceof PouchDatabase && database.pouch._getRevisionTree !== undefined;
+}

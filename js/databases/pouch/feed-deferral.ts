@@ -1,0 +1,67 @@
+// Lets the push of a new device open its live feed after the pull of the same `sync` has caught up.
+//
+// A live feed reads every pulled document back, and the next write waits for that. It makes a first
+// visit with 5,000 notes on cable 16 % slower, and the push writes checkpoints without any upload.
+// No change is skipped: the push reads all of them later, and at once if the app writes anything.
+import type { PouchDatabase } from './pouch-database.js';
+import type { StatsCollector } from '../../core/stats.js';
+import { Notifier, whenSettled } from '../../util/async.js';
+
+/** How often the database is checked for changes that the pull has not written. */
+const POLL_INTERVAL_MS = 500;
+
+/** An edit has to wait until the deferred changes are read, which takes a fraction of this time. */
+const MAX_DEFERRAL_MS = 10_000;
+
+/** With more changes, the push would no longer recognize them as pulled (`MAX_RECENT_PULLS`). */
+const MAX_DEFERRED_CHANGES = 10_000;
+
+export class FeedDeferral {
+  readonly #local: PouchDatabase;
+  readonly #pullStats: StatsCollector;
+  readonly #ended = new Notifier();
+  #hasEnded = false;
+  /** Resolves when the latest call of {@link defer} has settled. */
+  #finished: Promise<void> | undefined;
+
+  constructor(local: PouchDatabase, pullStats: StatsCollector) {
+    this.#local = local;
+    this.#pullStats = pullStats;
+  }
+
+  /**
+   * For a push that has found the database empty. Waits while only the pull writes to it.
+   *
+   * @param readChanges - Then reads the changes so far, in queries of a limited size.
+   * @throws if the database fails.
+   */
+  async defer(readChanges: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    // The feed of a wrapper may take any time, or have changes that the sequence does not show.
+    if (this.#hasEnded || !this.#local.hasPlainFeed) return;
+    const reading = this.#waitForEnd(signal).then(readChanges);
+    this.#finished = whenSettled(reading);
+    await reading;
+  }
+
+  /** Call this when the pull has caught up, or when another tab waits for the push. */
+  end(): void {
+    this.#hasEnded = true;
+    this.#ended.notifyAll();
+  }
+
+  /** Makes the pull wait while the push reads, which its writes would slow down. Never rejects. */
+  async yieldToPush(): Promise<void> {
+    if (this.#hasEnded) await this.#finished;
+  }
+
+  async #waitForEnd(signal: AbortSignal): Promise<void> {
+    const deadline = performance.now() + MAX_DEFERRAL_MS;
+    while (!this.#hasEnded && !signal.aborted) {
+      const changeCount = await this.#local.updateSeq();
+      const hasOtherChanges = changeCount > this.#pullStats.docsWritten;
+      const isAtLimit = changeCount >= MAX_DEFERRED_CHANGES || performance.now() >= deadline;
+      if (hasOtherChanges || isAtLimit) this.end();
+      if (!this.#hasEnded) await this.#ended.wait(signal, POLL_INTERVAL_MS);
+    }
+  }
+}

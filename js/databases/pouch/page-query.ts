@@ -1,0 +1,75 @@
+// Reads a page of `db.changes()` with several small queries, and filters the rows of each one
+// before it makes the next. A query cannot be cut off, and holds the bodies of all its rows: with
+// `include_docs`, and in the `idb` adapter even without.
+import { ReadSizer } from '../common/read-sizer.js';
+import type { ChangesQuery, ChangesResult } from '../../pouchdb-internals/members.js';
+import { includesDocs, type ChangesOptions } from '../../protocol/changes.js';
+import type { FeedRow, Seq } from '../../protocol/types.js';
+import { totalJsonLength } from '../../util/json.js';
+
+/** The target size of a query with bodies. It fits a full query of ordinary documents. */
+const TARGET_QUERY_BYTES = 1_000_000;
+
+/** Rows of the first query with bodies. They are few, because they may be large. */
+const FIRST_QUERY_ROWS = 10;
+
+export interface PageQueryOptions {
+  changesOptions: ChangesOptions;
+  maxQueryRows: number;
+  /** From `createChangeFilter`, which also removes the bodies. */
+  filter: (change: FeedRow) => boolean;
+  /** Calls `db.changes()`. */
+  query: (query: ChangesQuery) => Promise<QueryResult>;
+}
+
+export interface QueryResult extends ChangesResult {
+  /** The rows of the `change` events, if they were collected. A wrapper may have left some out. */
+  emitted?: FeedRow[];
+}
+
+export interface QueriedPage {
+  /** The rows that have passed the filter. */
+  changes: FeedRow[];
+  /** The number of rows before the filter. */
+  rowCount: number;
+  /** The sequence after which the next page starts. */
+  lastSeq: Seq;
+}
+
+export class PageQuery {
+  readonly #options: PageQueryOptions;
+  /** `undefined` if the rows have no bodies. */
+  readonly #sizer: ReadSizer | undefined;
+
+  constructor(options: PageQueryOptions) {
+    this.#options = options;
+    this.#sizer = includesDocs(options.changesOptions)
+      ? new ReadSizer(TARGET_QUERY_BYTES, FIRST_QUERY_ROWS)
+      : undefined;
+  }
+
+  /** Reads `maxRows` rows, or fewer at the end of the feed. */
+  async read(since: Seq, maxRows: number): Promise<QueriedPage> {
+    const { changesOptions, maxQueryRows, filter, query } = this.#options;
+    const page: QueriedPage = { changes: [], rowCount: 0, lastSeq: since };
+    while (page.rowCount < maxRows) {
+      const fittingRows = this.#sizer?.fittingCount ?? Infinity;
+      const limit = Math.min(maxRows - page.rowCount, maxQueryRows, fittingRows);
+      const range = { since: page.lastSeq, limit, batch_size: limit, return_docs: true };
+      const {
+        results,
+        last_seq: lastSeq,
+        emitted = results,
+      } = await query({ ...changesOptions, ...range });
+      this.#sizer?.record(emitted.length, totalJsonLength(emitted));
+      for (const change of emitted.filter(filter)) page.changes.push(change);
+      page.rowCount += results.length;
+
+      // The `last_seq` of a filtered query may lie after matching rows that were not returned.
+      const lastRow = results[results.length - 1];
+      if (lastRow || page.rowCount === 0) page.lastSeq = lastRow?.seq ?? lastSeq;
+      if (results.length < limit) break;
+    }
+    return page;
+  }
+}

@@ -1,0 +1,265 @@
+// Reads a changes feed with `db.changes()`. This is the plain route.
+import { isLocal } from '../open.js';
+import type { PouchDatabase } from './pouch-database.js';
+import { badShapeError, RestartRequiredError } from '../../core/errors.js';
+import { markAsNetworkError } from '../../http/error-classes.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { startInterval } from '../../platform/timers.js';
+import type { ChangesFeed, ChangesQuery, ChangesResult } from '../../pouchdb-internals/members.js';
+import {
+  OWN_WRITES_INTERVAL_MS,
+  repairSeqCounter,
+} from '../../pouchdb-internals/adapters/per-tab-sequences.js';
+import { includesDocs, isRawFeedRow } from '../../protocol/changes.js';
+import { isSeq, seqNumber } from '../../protocol/sequences.js';
+import type { FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
+import { awaitLater, Notifier, onAbort, throwIfAborted } from '../../util/async.js';
+import { canonicalUrl } from '../../util/url.js';
+import type { FeedDeferral } from './feed-deferral.js';
+import { PageQuery, type QueryResult } from './page-query.js';
+import { lateEventWaitMs, readFeed } from '../common/read-feed.js';
+import type { FeedPage, ChangesReader, ReaderOptions } from '../common/changes-reader.js';
+
+/** Rows of a page unless the app sets `batch_size`. Small documents fit into one upload. */
+const DEFAULT_PAGE_ROWS = 1_000;
+
+export interface PouchReaderOptions extends ReaderOptions {
+  source: PouchDatabase;
+  /** The most rows that one query may return if it holds their bodies. */
+  maxQueryRows: number;
+  /** The first page has PouchDB's size, so that its documents are written as early as PouchDB's. */
+  startsSmall?: boolean;
+  /** End after this many pages that were not full, even if the app keeps adding changes. */
+  maxTailReads?: number;
+  /** Only for the push of a `sync`. */
+  feedDeferral?: FeedDeferral;
+}
+
+interface LiveChange {
+  /** `undefined` if the filter has excluded it. */
+  change: FeedRow | undefined;
+  pending: number | null;
+  /** The position of the feed after this change. */
+  lastSeq: Seq;
+}
+
+export class PouchChangesReader implements ChangesReader {
+  readonly #options: PouchReaderOptions;
+  readonly #pageRows: number;
+  readonly #pageQuery: PageQuery;
+  /** The source, if each tab has its own sequence counter. See pouchdb-internals/adapters/per-tab-sequences.ts. */
+  readonly #multiTabSource: PouchDatabase | undefined;
+  #since: Seq;
+  #phase: 'catchingUp' | 'caughtUp' | 'listening' = 'catchingUp';
+  #tailReadsLeft: number;
+  #returnedRows = 0;
+  #hasReadPage = false;
+  #currentFeed: ChangesFeed | undefined;
+  /** The number of changes after the latest query, if the source reports it. */
+  #pending: number | null = null;
+  /** The database's sequence after the previous empty page. */
+  #seqAfterEmptyPage: Seq | undefined;
+  /** This tab's sequence counter at the last check. */
+  #tabSeq: number | undefined;
+
+  readonly #liveChanges: LiveChange[] = [];
+  readonly #updated = new Notifier();
+  #failure: { error: unknown } | undefined;
+
+  constructor(options: PouchReaderOptions) {
+    const { source, changesOptions, batchSize, maxQueryRows, filter } = options;
+    this.#options = options;
+    // Each query of a server is a round trip, so a page does not wait for several of them.
+    const hasSmallPages = source.isRemote && includesDocs(changesOptions);
+    this.#pageRows = batchSize ?? (hasSmallPages ? maxQueryRows : DEFAULT_PAGE_ROWS);
+    this.#pageQuery = new PageQuery({
+      changesOptions,
+      maxQueryRows: source.isRemote ? this.#pageRows : maxQueryRows,
+      filter,
+      query: (query) => this.#query(query),
+    });
+    this.#multiTabSource = isLocal(source) && source.hasPerTabSequences ? source : undefined;
+    this.#since = options.since;
+    this.#tailReadsLeft = options.maxTailReads ?? Infinity;
+    onAbort(options.signal, () => this.#currentFeed?.cancel?.());
+  }
+
+  async next(): Promise<FeedPage> {
+    const page = await (this.#phase === 'catchingUp' ? this.#readPage() : this.#waitForChanges());
+    this.#options.onPosition?.(page.lastSeq);
+    return page;
+  }
+
+  /** Does nothing, because PouchDB's live feed cannot be asked to check. */
+  pollNow(): void {}
+
+  async #readPage(): Promise<FeedPage> {
+    if (this.#tailReadsLeft === 0) {
+      return { changes: [], lastSeq: this.#since, pending: null, isEnd: true, isTruncated: true };
+    }
+    if (this.#multiTabSource && this.#tabSeq === undefined)
+      await this.#startAtTabSeq(this.#multiTabSource);
+
+    this.#pending = null;
+    const maxRows = this.#nextPageRows;
+    const { changes, rowCount, lastSeq } = await this.#pageQuery.read(this.#since, maxRows);
+    if (rowCount < maxRows) this.#tailReadsLeft -= 1;
+    this.#since = lastSeq;
+    this.#hasReadPage = true;
+    this.#returnedRows += changes.length;
+    const isEnd = rowCount === 0;
+    if (isEnd && (await this.#mayHaveSkippedRows())) return this.#readPage();
+    if (isEnd) this.#phase = 'caughtUp';
+    return { changes, lastSeq, pending: this.#pending, isEnd };
+  }
+
+  /** A server gets PouchDB's requests until it has shown that there is a backlog. */
+  get #nextPageRows(): number {
+    const { source, startsSmall, batchSize = BUILTIN_BATCH_SIZE } = this.#options;
+    if (startsSmall && !this.#hasReadPage) return batchSize;
+    return source.isRemote && this.#returnedRows < batchSize ? batchSize : this.#pageRows;
+  }
+
+  /** This tab's next write may have a lower sequence than the checkpoint. */
+  async #startAtTabSeq(source: PouchDatabase): Promise<void> {
+    this.#tabSeq = await source.updateSeq();
+    this.#since = Math.min(seqNumber(this.#since), this.#tabSeq);
+    await repairSeqCounter(source.pouch);
+  }
+
+  async #query(query: ChangesQuery): Promise<QueryResult> {
+    const { source, batchSize, onLateRow, signal } = this.#options;
+    throwIfAborted(signal);
+    const feed = source.pouch.changes(query);
+    this.#currentFeed = feed;
+    const emitted: FeedRow[] = [];
+    // A local adapter creates a row for this feed alone. Other code may use its rows again.
+    const isOwnRow = !source.isRemote && !source.hasCustomFeed;
+    const onRow = (row: RawFeedRow, pending?: number) => {
+      const seq = row.seq ?? this.#since;
+      emitted.push(isOwnRow ? Object.assign(row, { seq }) : { ...row, seq });
+      if (!isOwnRow) delete row.doc;
+      this.#pending = pending ?? null;
+    };
+    const waitMs = lateEventWaitMs(this.#returnedRows, batchSize);
+    const reading = awaitLater(readFeed(feed, { onRow, onLateRow }, waitMs, signal));
+    // There is no idle limit, because a filter may read for a long time without blocking the
+    // database.
+    const result = await source.call(() => reading, Infinity);
+    if (source.isRemote && source.isUnmodified('changes')) assertIsPage(result, source);
+    return { ...result, emitted };
+  }
+
+  /**
+   * LevelDB omits a document that is edited during a read, so even an empty page may have missed
+   * it.
+   */
+  async #mayHaveSkippedRows(): Promise<boolean> {
+    const { source } = this.#options;
+    if (source.isRemote) return false;
+    const previousSeq = this.#seqAfterEmptyPage;
+    const { update_seq: currentSeq } = await source.info();
+    this.#seqAfterEmptyPage = currentSeq;
+    // Some adapters do not advance `last_seq` over rows that a filter has excluded.
+    return currentSeq !== this.#since && currentSeq !== previousSeq;
+  }
+
+  async #waitForChanges(): Promise<FeedPage> {
+    const { feedDeferral, signal } = this.#options;
+    const wasEmpty = this.#phase === 'caughtUp' && this.#since === 0;
+    if (wasEmpty) await feedDeferral?.defer(() => this.#readDeferredChanges(), signal);
+    throwIfAborted(signal);
+    if (this.#phase !== 'listening') this.#listen();
+    while (true) {
+      const taken = this.#liveChanges.splice(0, this.#pageRows);
+      const last = taken[taken.length - 1];
+      if (last) {
+        const changes = taken.flatMap(({ change }) => change ?? []);
+        return { changes, lastSeq: last.lastSeq, pending: last.pending, isEnd: false };
+      }
+      if (this.#failure) throw this.#failure.error;
+      await this.#updated.wait(signal);
+      throwIfAborted(signal);
+    }
+  }
+
+  /** The first query of a live feed has no limit, and would hold the bodies of all these changes. */
+  async #readDeferredChanges(): Promise<void> {
+    const { source, signal } = this.#options;
+    throwIfAborted(signal);
+    const { update_seq: currentSeq } = await source.info();
+    const { changes, lastSeq } = await this.#pageQuery.read(this.#since, seqNumber(currentSeq));
+    for (const change of changes)
+      this.#liveChanges.push({ change, pending: null, lastSeq: change.seq });
+    if (lastSeq !== this.#since)
+      this.#liveChanges.push({ change: undefined, pending: null, lastSeq });
+    this.#since = lastSeq;
+  }
+
+  #listen(): void {
+    const { source, changesOptions, filter, signal } = this.#options;
+    const fail = (error: unknown) => {
+      if (source.isRemote) markAsNetworkError(error);
+      this.#failure = { error };
+      this.#updated.notifyAll();
+    };
+    const query = {
+      ...changesOptions,
+      since: this.#since,
+      live: true,
+      continuous: true,
+      return_docs: false,
+      ...(source.isRemote && { batch_size: this.#options.batchSize ?? BUILTIN_BATCH_SIZE }),
+    };
+    const feed = source.pouch.changes(query);
+    if (!feed.on) throw new TypeError('db.changes() did not return an event emitter');
+    this.#phase = 'listening';
+    this.#currentFeed = feed;
+    feed.on('change', (row, pending, lastSeq) => {
+      this.#since = row.seq ?? lastSeq ?? this.#since;
+      const candidate = Object.assign(row, { seq: this.#since });
+      const change = filter(candidate) ? candidate : undefined;
+      this.#liveChanges.push({ change, pending: pending ?? null, lastSeq: this.#since });
+      this.#updated.notifyAll();
+    });
+    void feed.then(() => fail(new Error('the feed was closed')), fail);
+
+    const multiTabSource = this.#multiTabSource;
+    if (!multiTabSource) return;
+    const timer = startInterval(
+      () => void this.#readOwnWrites(multiTabSource).catch(fail),
+      OWN_WRITES_INTERVAL_MS,
+    );
+    onAbort(signal, () => clearInterval(timer));
+  }
+
+  /** Reads what this tab has written at sequences that the live feed had already passed. */
+  async #readOwnWrites(source: PouchDatabase): Promise<void> {
+    const feedSeq = seqNumber(this.#since);
+    const previousSeq = this.#tabSeq ?? 0;
+    const currentSeq = await source.updateSeq();
+    this.#tabSeq = currentSeq;
+    // PouchDB has reopened the database with another tab's counter, or the database is a new one.
+    if (currentSeq < previousSeq)
+      throw new RestartRequiredError('The local sequence counter went back');
+    if (currentSeq < feedSeq) await repairSeqCounter(source.pouch);
+    if (currentSeq === previousSeq || previousSeq >= feedSeq) return;
+
+    const { changesOptions, maxQueryRows, filter } = this.#options;
+    const query = (range: ChangesQuery) => source.changes(range);
+    const pageQuery = new PageQuery({ changesOptions, maxQueryRows, filter, query });
+    const { changes } = await pageQuery.read(previousSeq, currentSeq - previousSeq);
+    for (const change of changes.filter(({ seq }) => seqNumber(seq) <= currentSeq)) {
+      this.#liveChanges.push({ change, pending: null, lastSeq: feedSeq });
+    }
+    this.#updated.notifyAll();
+  }
+}
+
+/** PouchDB's HTTP adapter takes any JSON without rows for the end of the feed. */
+function assertIsPage(result: ChangesResult, { pouch }: PouchDatabase): void {
+  const hasPosition = result.results.length > 0 || isSeq(result.last_seq);
+  if (hasPosition && result.results.every(isRawFeedRow)) return;
+  const context = { operation: 'Reading the changes', url: canonicalUrl(pouch) };
+  throw badShapeError(context, 'the response has no valid `results`');
+}

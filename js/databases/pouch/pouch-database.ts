@@ -1,0 +1,360 @@
+// A database that is only accessed through the methods of its PouchDB instance. This is the plain
+// route, which every local database takes. remote-pouch-database.ts adapts it to a server.
+import pLimit, { type LimitFunction } from 'p-limit';
+import { hasStatus } from '../../core/errors.js';
+import type { Log } from '../../core/log.js';
+import { captureZone } from '../../platform/timers.js';
+import type { MethodName } from '../../pouchdb-internals/builtin-code.js';
+import {
+  assertSameDatabase,
+  isKnownToBeDeleted,
+} from '../../pouchdb-internals/adapters/idb-identity.js';
+import {
+  recoverFromStorageError,
+  runningReopen,
+} from '../../pouchdb-internals/adapters/idb-recovery.js';
+import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
+import { IndexPause } from '../../pouchdb-internals/indexes.js';
+import type {
+  BulkDocsRequest,
+  ChangesQuery,
+  ChangesResult,
+  PouchInstance,
+  RevisionRoot,
+  WriteOptions,
+} from '../../pouchdb-internals/members.js';
+import { guardLevelChanges } from '../../pouchdb-internals/adapters/level-changes.js';
+import { reserveListeners } from '../../pouchdb-internals/listener-limit.js';
+import { rejectIfLost } from '../../pouchdb-internals/adapters/lost-calls.js';
+import { isOpenInOtherTab } from '../../pouchdb-internals/adapters/per-tab-sequences.js';
+import {
+  bulkGetWithHistories,
+  getRawReader,
+  isWrapped,
+  withoutWrappers,
+} from '../../pouchdb-internals/wrappers.js';
+import { generationOf } from '../../protocol/revisions.js';
+import { seqNumber } from '../../protocol/sequences.js';
+import type {
+  BulkDocsResult,
+  BulkGetResult,
+  BulkGetRow,
+  DatabaseInfo,
+  Doc,
+  NewDoc,
+  RevisionRef,
+  RevsDiff,
+  RevsDiffRequest,
+  Seq,
+} from '../../protocol/types.js';
+import { fromCallback, throwIfAborted } from '../../util/async.js';
+import { clone } from '../../util/clone.js';
+import { withLock } from '../../util/web-locks.js';
+import { BaseDatabase } from '../database.js';
+import { CallSlicer } from './call-slicer.js';
+import { PendingWrites } from './pending-writes.js';
+import { createPouchWrite } from './pouch-write.js';
+import type { TransferSettings, WriteFunction } from '../common/transfer.js';
+
+/** A call is lost if it is still pending after the database has been idle for this long. */
+const MAX_IDLE_MS = 60_000;
+
+/** The same limit for a `_local` document, which is small. */
+export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
+
+/** Revision trees to read at once. The `indexeddb` adapter reads their bodies too. */
+export const MAX_CONCURRENT_TREE_READS = 20;
+
+/** The queue of writes for each instance of the `indexeddb` adapter. */
+const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
+
+interface TreeEntry {
+  isLeaf: boolean;
+  /** `undefined` for the oldest revision that a branch has kept. */
+  parent: string | undefined;
+}
+
+export class PouchDatabase extends BaseDatabase {
+  /** The database, if it is on the planned route. */
+  readonly server = undefined;
+  readonly outages = undefined;
+  readonly pendingWrites = new PendingWrites();
+  readonly indexPause = new IndexPause(this.pouch, () => this.updateSeq());
+  /** The listeners of the app's own `db.changes()` run in the zone of a write. */
+  readonly #runInZone = captureZone();
+  readonly #slicer = CallSlicer.for(this.pouch);
+
+  constructor(pouch: PouchInstance, log: Log) {
+    super(pouch, log);
+    guardLevelChanges(pouch);
+  }
+
+  get quorumMissCount(): number {
+    return 0;
+  }
+
+  get isRemote(): boolean {
+    return Boolean(this.pouch._remote);
+  }
+
+  /** Whether each tab has its own sequence counter. pouchdb-internals/adapters/per-tab-sequences.ts explains the problem. */
+  get hasPerTabSequences(): boolean {
+    return this.pouch.adapter === 'indexeddb';
+  }
+
+  /**
+   * False for the `indexeddb` adapter (7.3 to 9.0), whose `_changes` does not return the feed's
+   * `cancel`. A cancelled live feed emits nothing, but still queries the database after each write.
+   */
+  get canCloseLiveFeeds(): boolean {
+    return this.pouch.adapter !== 'indexeddb';
+  }
+
+  /** Whether the feed is PouchDB's own, and `update_seq` shows the writes of all tabs. */
+  get hasPlainFeed(): boolean {
+    return !this.hasCustomFeed && !this.hasPerTabSequences;
+  }
+
+  /**
+   * Calls the PouchDB instance. The call is not made if the database was deleted, it is rejected if
+   * PouchDB loses it, and the database is reopened if the browser has closed it.
+   *
+   * @param maxIdleMs - Pass `Infinity` if the app's code runs during the call, and may be slow.
+   */
+  async call<T>(operation: () => PromiseLike<T>, maxIdleMs = MAX_IDLE_MS): Promise<T> {
+    const { pouch } = this;
+    // The `indexeddb` adapter reopens its database by name on any call, which would recreate it.
+    const reopensItself = usesIndexedDb(pouch) && pouch.adapter === 'indexeddb';
+    try {
+      if (runningReopen(pouch)) await runningReopen(pouch);
+      if (reopensItself || isKnownToBeDeleted(pouch)) await assertSameDatabase(pouch);
+      return await rejectIfLost(pouch, operation(), maxIdleMs);
+    } catch (error) {
+      throw await this.recoverFrom(error);
+    }
+  }
+
+  /**
+   * Like {@link call}, but writes to the `indexeddb` adapter run one at a time. That adapter
+   * updates its document count before it commits. If a full disk aborts one write, an overlapping
+   * write would store the wrong count.
+   *
+   * @throws if {@link pendingWrites} was closed.
+   */
+  callWrite<T>(operation: () => Promise<T>, maxIdleMs?: number): Promise<T> {
+    const start = () => {
+      this.pendingWrites.assertOpen();
+      return this.#runInZone(operation);
+    };
+    const write = () => this.call(start, maxIdleMs);
+    if (this.pouch.adapter !== 'indexeddb') return this.pendingWrites.add(write());
+    const enqueue = writeQueues.get(this.pouch) ?? pLimit(1);
+    writeQueues.set(this.pouch, enqueue);
+    return this.pendingWrites.add(enqueue(write));
+  }
+
+  /** Keeps other tabs from changing a `_local` document while `task` reads or updates it. */
+  withLock<T>(docId: string, mode: LockMode, task: () => Promise<T>): Promise<T> {
+    if (!usesIndexedDb(this.pouch)) return task();
+    return withLock(`pouchdb-fast-sync ${getIndexedDbName(this.pouch)} ${docId}`, mode, task);
+  }
+
+  /** Reopens the database if an error has closed it, and returns the error to report. */
+  recoverFrom(error: unknown): Promise<unknown> {
+    return recoverFromStorageError(this.pouch, error, this.log);
+  }
+
+  id(): Promise<string> {
+    return this.call(() => this.pouch.id());
+  }
+
+  info(): Promise<DatabaseInfo> {
+    return this.call(() => this.pouch.info());
+  }
+
+  isCouchDB(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
+  /** Returns the latest sequence of a local database. */
+  async updateSeq(): Promise<number> {
+    const info = await this.info();
+    return seqNumber(info.update_seq);
+  }
+
+  async stableSeq(seq: Seq): Promise<Seq | undefined> {
+    if (!this.hasPerTabSequences) return seq;
+    if (await isOpenInOtherTab(this.pouch.name)) return undefined;
+    return Math.min(seqNumber(seq), await this.updateSeq());
+  }
+
+  /** Reads one page of the changes feed. */
+  changes(query: ChangesQuery): Promise<ChangesResult> {
+    const endReservation = reserveListeners(this.pouch, 1);
+    return this.call(() => this.pouch.changes(query), Infinity).finally(endReservation);
+  }
+
+  revsDiff(request: RevsDiffRequest, signal?: AbortSignal): Promise<RevsDiff> {
+    const compare = (slice: RevsDiffRequest) => {
+      if (signal) throwIfAborted(signal);
+      return this.call(() => this.pouch.revsDiff(slice));
+    };
+    return this.#slicer?.diff(request, compare) ?? compare(request);
+  }
+
+  /**
+   * Calls `bulkGet` with its wrappers, for revisions with their histories and attachment stubs.
+   *
+   * @param latest - Only for revisions that were leaves a moment ago. See {@link findLeavesOf}.
+   */
+  async readRevisions(revisions: RevisionRef[], latest = false): Promise<BulkGetResult[]> {
+    const { pouch } = this;
+    // With a low `revs_limit`, a few edits are enough to stem even those.
+    const query = { revs: true, ...(latest && !pouch.__opts?.revs_limit && { latest }) } as const;
+    // `bulkGet` never settles if the database is closed meanwhile, and the app's wrappers may be
+    // slow.
+    const read = (docs: RevisionRef[]) =>
+      this.call(() => bulkGetWithHistories(pouch, { ...query, docs }), Infinity);
+    const isPlain = this.isUnmodified('bulkGet') && !isWrapped(pouch, 'bulkGet');
+
+    // A local `bulkGet` reports every failed read as `missing`, whereas `get` fails with a 404 only
+    // if the revision is missing.
+    const confirmMissing = async (id: string, row: BulkGetRow): Promise<BulkGetRow[]> => {
+      if (!row.missing) return [row];
+      const doc = await getIfExists(pouch, { id, rev: row.missing });
+      if (!doc) return [row];
+      if (isPlain) return [{ ok: doc }];
+      // The app's `bulkGet` may transform the document, or withhold it on purpose.
+      const results = await read([{ id, rev: row.missing }]);
+      return results.flatMap(({ docs }) => docs);
+    };
+
+    const results = await read(revisions);
+    for (const result of results.filter(({ docs }) => docs.some(({ missing }) => missing))) {
+      const rows = await Promise.all(result.docs.map((row) => confirmMissing(result.id, row)));
+      result.docs = rows.flat();
+    }
+    return results;
+  }
+
+  /**
+   * Reads a revision with attachment stubs.
+   *
+   * @returns `undefined` if that fails, as after a compaction, or if the app's code may transform
+   *   what a replication reads.
+   */
+  async readUntransformed({ id, rev }: RevisionRef): Promise<Doc | undefined> {
+    const { pouch } = this;
+    // PouchDB's `bulkGet` calls `get`.
+    const methods: MethodName[] = ['get', 'bulkGet', 'getAttachment'];
+    if (!methods.every((name) => this.isUnmodified(name))) return undefined;
+    if (isWrapped(pouch, 'get') || isWrapped(pouch, 'bulkGet')) return undefined;
+    const read = this.call(() => pouch.get(id, { rev }));
+    return read.catch(this.log.ignoreFailureOf('Reading an earlier revision'));
+  }
+
+  createWrite({ options }: TransferSettings): WriteFunction {
+    return createPouchWrite(this.pouch, this.indexPause, this.#slicer, (docs) =>
+      this.bulkDocsUnwrapped(docs, options),
+    );
+  }
+
+  /**
+   * Calls `bulkDocs` without its wrappers. The request is left as it is, so it can be retried. A
+   * replacement gets a copy, because it may transform the documents in place.
+   */
+  protected bulkDocsUnwrapped(docs: Doc[], { timeout }: WriteOptions): Promise<BulkDocsResult[]> {
+    const request: BulkDocsRequest = { docs, new_edits: false };
+    const bulkDocs = withoutWrappers(this.pouch, 'bulkDocs');
+    const isOwnMethod = this.isUnmodified('bulkDocs');
+    return this.callWrite(() => bulkDocs(isOwnMethod ? request : clone(request), { timeout }));
+  }
+
+  getCheckpoint(id: string): Promise<Doc> {
+    return this.call(() => this.pouch.get(id), MAX_LOCAL_DOC_IDLE_MS);
+  }
+
+  async putCheckpoint(doc: NewDoc): Promise<void> {
+    await this.callWrite(() => this.pouch.put(doc), MAX_LOCAL_DOC_IDLE_MS);
+  }
+
+  /**
+   * Returns all revisions of a document, including those whose bodies were compacted away. The map
+   * is empty if the document does not exist. Parents come before their children.
+   */
+  async readRevisionTree(id: string): Promise<Map<string, TreeEntry>> {
+    const revisions = new Map<string, TreeEntry>();
+    const roots = await this.call(() => this.#readRoots(id));
+    // The traversal uses a queue, because a history can be deeper than the call stack.
+    const queue: (RevisionRoot & { parent?: string })[] = [...roots];
+    for (const { pos, ids: node, parent } of queue) {
+      const [hash, , children] = node;
+      const rev = `${pos}-${hash}`;
+      revisions.set(rev, { isLeaf: children.length === 0, parent });
+      for (const child of children) queue.push({ pos: pos + 1, ids: child, parent: rev });
+    }
+    return revisions;
+  }
+
+  /** Whether the database has a descendant of the revision. */
+  async hasDescendant({ id, rev }: RevisionRef): Promise<boolean> {
+    const tree = await this.readRevisionTree(id);
+    return tree.get(rev)?.isLeaf === false;
+  }
+
+  /**
+   * Returns the revision if it is a leaf, and otherwise the leaves that have replaced it. PouchDB's
+   * `latest` does that too, but throws an uncatchable error for a revision that it has stemmed.
+   */
+  async findLeavesOf({ id, rev }: RevisionRef): Promise<RevisionRef[]> {
+    const tree = await this.readRevisionTree(id);
+    const family = new Set([rev]);
+    for (const [candidate, { parent }] of tree) {
+      const mayFollowStemmed = !tree.has(rev) && generationOf(candidate) > generationOf(rev);
+      if (parent ? family.has(parent) : mayFollowStemmed) family.add(candidate);
+    }
+    const leaves = Array.from(family).filter((member) => tree.get(member)?.isLeaf);
+    return leaves.map((leaf) => ({ id, rev: leaf }));
+  }
+
+  /**
+   * Whether PouchDB lists the revision as a leaf, but has not stored it. `bulkDocs` leaves such a
+   * branch behind if it rejects one edit of a document as a conflict, and accepts another one.
+   */
+  async isLeafWithoutBody({ id, rev }: RevisionRef): Promise<boolean> {
+    const tree = await this.readRevisionTree(id);
+    const leaves = Array.from(tree.values()).filter(({ isLeaf }) => isLeaf);
+    if (leaves.length < 2) return false;
+    try {
+      await this.call(() => getRawReader(this.pouch)(id, { rev }));
+      return false;
+    } catch (error) {
+      if (!hasStatus(error, 404)) throw error;
+    }
+    // The revision may just have been replaced and compacted away.
+    const currentTree = await this.readRevisionTree(id);
+    return currentTree.get(rev)?.isLeaf === true;
+  }
+
+  async #readRoots(id: string): Promise<RevisionRoot[]> {
+    try {
+      const roots = await fromCallback<RevisionRoot[]>((callback) => {
+        if (!this.pouch._getRevisionTree) throw new TypeError('The adapter has no revision trees');
+        this.pouch._getRevisionTree(id, callback);
+      });
+      return roots ?? [];
+    } catch (error) {
+      if (hasStatus(error, 404)) return [];
+      throw error;
+    }
+  }
+}
+
+async function getIfExists(db: PouchInstance, { id, rev }: RevisionRef): Promise<Doc | undefined> {
+  try {
+    return await db.get(id, { rev, revs: true });
+  } catch (error) {
+    if (!hasStatus(error, 404)) throw error;
+    return undefined;
+  }
+}

@@ -1,0 +1,72 @@
+// Divides a write to a local database into calls of `bulkDocs`.
+import { hasStatus } from '../../core/errors.js';
+import { isMainThread, yieldToEventLoop } from '../../platform/environment.js';
+import { splitIntoSafeWrites } from '../../pouchdb-internals/adapters/attachment-storage.js';
+import type { IndexPause } from '../../pouchdb-internals/indexes.js';
+import type { PouchInstance } from '../../pouchdb-internals/members.js';
+import { takeWholeDocuments } from '../../protocol/leaves.js';
+import type { BulkDocsResult, Doc } from '../../protocol/types.js';
+import { throwIfAborted } from '../../util/async.js';
+import type { CallSlicer } from './call-slicer.js';
+import { isolateFailures } from './isolate-failures.js';
+import type { WriteFunction } from '../common/transfer.js';
+
+/**
+ * The limits of a write on a page's main thread, in documents. About a third of its duration is one
+ * task, and people notice a task that takes more than 50 ms. Smaller writes are slower, because
+ * each one makes every live changes feed query the database.
+ */
+const MAIN_THREAD_LIMITS = { firstCount: 100, minCount: 25, maxCount: 250, targetMs: 150 };
+
+export function createPouchWrite(
+  pouch: PouchInstance,
+  indexPause: IndexPause,
+  slicer: CallSlicer | undefined,
+  bulkDocs: (docs: Doc[]) => Promise<BulkDocsResult[]>,
+): WriteFunction {
+  const maxDocsPerCall = slicer?.maxDocs ?? Infinity;
+  // In Node and in workers, one large write is faster than many small ones.
+  let docsPerCall = isMainThread ? MAIN_THREAD_LIMITS.firstCount : maxDocsPerCall;
+  return async (tally, { signal, restoreAttachments }) => {
+    const writeGroup = (docs: Doc[]) =>
+      bulkDocs(docs).catch(async (error: unknown) => {
+        // 412 is `missing_stub`: a stored leaf whose data is lost would become the winner.
+        if (!hasStatus(error, 412) || !(await restoreAttachments?.(docs))) throw error;
+        return bulkDocs(docs);
+      });
+    const writeSlice = async (docs: Doc[]) => {
+      throwIfAborted(signal);
+      const startedAt = performance.now();
+      await yieldToEventLoop();
+      const results: BulkDocsResult[][] = [];
+      for (const group of splitIntoSafeWrites(pouch, docs)) results.push(await writeGroup(group));
+      tally.recordResponse(docs, results.flat());
+      indexPause.recordWrite(docs, signal);
+      if (isMainThread && docs.length >= docsPerCall) {
+        const count = fittingCount(docs.length, performance.now() - startedAt);
+        docsPerCall = Math.min(count, maxDocsPerCall);
+      }
+    };
+    const run = async (part: Doc[]) => {
+      const docs = part.filter((doc) => tally.isUnresolved(doc));
+      if (docs.length === 0) return;
+      await indexPause.wait();
+      await (slicer?.run(() => writeSlice(docs)) ?? writeSlice(docs));
+    };
+    const onFailure = (doc: Doc, error: unknown) => tally.recordFailure(doc, error);
+    const queue = tally.unresolvedDocs;
+    try {
+      while (queue.length > 0)
+        await isolateFailures(takeWholeDocuments(queue, docsPerCall), { run, onFailure });
+      return undefined;
+    } catch (error) {
+      return error || new Error('The write failed without a reason');
+    }
+  };
+}
+
+function fittingCount(writtenCount: number, durationMs: number): number {
+  const { minCount, maxCount, targetMs } = MAIN_THREAD_LIMITS;
+  const count = Math.round((writtenCount * targetMs) / durationMs);
+  return Math.max(minCount, Math.min(maxCount, count));
+}

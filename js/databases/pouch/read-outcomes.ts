@@ -1,0 +1,65 @@
+// Calls `bulkGet`, and finds out what its result says about each requested revision.
+import { isolateFailures } from './isolate-failures.js';
+import type { PouchDatabase } from './pouch-database.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
+import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get.js';
+import type { RevisionRef } from '../../protocol/types.js';
+import { throwIfAborted } from '../../util/async.js';
+
+export interface RevisionRead {
+  revision: RevisionRef;
+  outcome: RevisionOutcome;
+}
+
+/**
+ * Returns one outcome for each revision, in order.
+ *
+ * @throws if a request fails, a local database fails for all revisions, or the signal aborts.
+ */
+export async function readOutcomes(
+  source: PouchDatabase,
+  revisions: RevisionRef[],
+  signal: AbortSignal,
+): Promise<RevisionRead[]> {
+  if (source.isRemote) return readAndConfirmOmissions(source, revisions, signal);
+  const reads: RevisionRead[] = [];
+  await isolateFailures(revisions, {
+    run: async (part) => reads.push(...(await readOnce(source, part, signal))),
+    onFailure: (revision, error) => reads.push({ revision, outcome: { type: 'error', error } }),
+  });
+  return reads;
+}
+
+/** A gateway may limit the number of results, so an omission only counts for a single revision. */
+async function readAndConfirmOmissions(
+  source: PouchDatabase,
+  revisions: RevisionRef[],
+  signal: AbortSignal,
+): Promise<RevisionRead[]> {
+  const reads = await readOnce(source, revisions, signal);
+  // If the app's own `bulkGet` omits a revision from a call of the usual size, that is on purpose.
+  const maxCredibleCount = isBuiltinMethod(source.pouch, 'bulkGet') ? 1 : BUILTIN_BATCH_SIZE;
+  if (revisions.length <= maxCredibleCount) return reads;
+
+  const omitted = reads.filter(({ outcome }) => outcome.type === 'omitted');
+  const confirmed = new Map<RevisionRef, RevisionRead>();
+  const halfCount = Math.ceil(omitted.length / 2);
+  while (omitted.length > 0) {
+    const half = omitted.splice(0, halfCount).map(({ revision }) => revision);
+    for (const read of await readAndConfirmOmissions(source, half, signal)) {
+      confirmed.set(read.revision, read);
+    }
+  }
+  return reads.map((read) => confirmed.get(read.revision) ?? read);
+}
+
+async function readOnce(
+  source: PouchDatabase,
+  revisions: RevisionRef[],
+  signal: AbortSignal,
+): Promise<RevisionRead[]> {
+  throwIfAborted(signal);
+  const outcomeOf = matchByDocument(await source.readRevisions(revisions), revisions);
+  return revisions.map((revision) => ({ revision, outcome: outcomeOf(revision) }));
+}

@@ -1,0 +1,293 @@
+// A server on the plain route. PouchDB's methods send the requests, and one that fails ends the
+// attempt. Its HTTP adapter passes on any JSON with a successful status, so results are validated.
+import {
+  badShapeError,
+  hasStatus,
+  hideMisparsedUrl,
+  messageOf,
+  throwIfSet,
+  type RequestContext,
+} from '../../core/errors.js';
+import {
+  hasErrorClass,
+  isThrottled,
+  markAsNetworkError,
+  mayBeOutage,
+} from '../../http/error-classes.js';
+import type { Log } from '../../core/log.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.js';
+import type { Method, PouchInstance } from '../../pouchdb-internals/members.js';
+import {
+  bulkGetWithHistories,
+  withoutWrappers,
+  withWrappers,
+} from '../../pouchdb-internals/wrappers.js';
+import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
+import { docsOf, isBulkGetResult } from '../../protocol/bulk-get.js';
+import { takeWholeDocuments } from '../../protocol/leaves.js';
+import { isDesignDocId } from '../../protocol/paths.js';
+import { parseRevsDiff } from '../../protocol/revs-diff.js';
+import type {
+  BulkGetResult,
+  DatabaseInfo,
+  Doc,
+  NewDoc,
+  RevisionRef,
+  RevsDiff,
+  RevsDiffRequest,
+} from '../../protocol/types.js';
+import { fromCallback, Notifier, resolveWithin, sleep, throwIfAborted } from '../../util/async.js';
+import { clone } from '../../util/clone.js';
+import { getProperty, isArrayOf, isRecord } from '../../util/guards.js';
+import { totalJsonLength } from '../../util/json.js';
+import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.js';
+import { PouchDatabase } from './pouch-database.js';
+import { createObservedAdapter } from '../common/private-adapter.js';
+import type { TransferSettings, WriteFunction } from '../common/transfer.js';
+import type { WriteTally } from '../common/write-tally.js';
+
+/** Several of PouchDB's batches share an upload up to this size, a quarter of nginx's default limit. */
+const MAX_JOINED_UPLOAD_BYTES = 250_000;
+
+/** If the requests for more documents than this all fail, the cause is not in the documents. */
+const MAX_ISOLATED_FAILURES = 10;
+
+/** How long to wait for requests whose results are not needed. PouchDB has no timeouts. */
+const MAX_OPTIONAL_WAIT_MS = 5_000;
+
+/**
+ * This route reaches a rate limit sooner than PouchDB does. So after a throttled request, each
+ * result is delayed, and with it the next request. A delayed request could outlive a cancellation.
+ */
+const THROTTLED_DELAY_MS = 200;
+
+/** How long results are delayed, so that one throttled request does not slow a sync for good. */
+const THROTTLED_PERIOD_MS = 10_000;
+
+export class RemotePouchDatabase extends PouchDatabase {
+  /** Why the planned route is not used. */
+  readonly reason: string;
+  /**
+   * PouchDB's HTTP adapter, if the database has it. Writes call it directly, because the public
+   * methods hide whether a write is confirmed: its status, and every result without an `error`.
+   */
+  readonly #adapter: PouchInstance | undefined;
+  #pendingCallCount = 0;
+  readonly #becameIdle = new Notifier();
+  #quorumMissCount = 0;
+  #failureCount = 0;
+  #throttledUntil = 0;
+  /** Concurrent callers share it, because each request may count as a failed login. */
+  #pendingId: Promise<string> | undefined;
+  /** The ID after `GET /` has failed. That may be a failed login, which a restart must not repeat. */
+  #fallbackId: string | undefined;
+
+  constructor(pouch: PouchInstance, log: Log, reason: string) {
+    super(pouch, log);
+    this.reason = reason;
+    const origin = getHttpOrigin(pouch);
+    this.#adapter =
+      origin &&
+      createObservedAdapter(pouch, origin, ({ status }) => {
+        if (status === 202) this.#quorumMissCount += 1;
+      });
+    log.warn("Using PouchDB's requests, without the engine", reason);
+  }
+
+  override get quorumMissCount(): number {
+    return this.#quorumMissCount;
+  }
+
+  override get failureCount(): number {
+    return this.#failureCount;
+  }
+
+  override async call<T>(operation: () => PromiseLike<T>): Promise<T> {
+    this.#pendingCallCount += 1;
+    try {
+      return await operation();
+    } catch (error) {
+      this.#recordFailure(error);
+      throw error;
+    } finally {
+      if (performance.now() < this.#throttledUntil) await sleep(THROTTLED_DELAY_MS);
+      this.#pendingCallCount -= 1;
+      if (this.#pendingCallCount === 0) this.#becameIdle.notifyAll();
+    }
+  }
+
+  /** Delays all results for a few seconds, to stay below a rate limit. */
+  slowDown(): void {
+    this.#throttledUntil = performance.now() + THROTTLED_PERIOD_MS;
+  }
+
+  /** Waits for the pending requests, which cannot be aborted, but at most for a few seconds. */
+  async waitUntilIdle(signal: AbortSignal): Promise<void> {
+    if (this.#pendingCallCount > 0) await this.#becameIdle.wait(signal, MAX_OPTIONAL_WAIT_MS);
+  }
+
+  /** Call this before a retry, for which PouchDB sends `GET /` again too. */
+  forgetId(): void {
+    this.#fallbackId = undefined;
+  }
+
+  override async id(): Promise<string> {
+    if (this.#fallbackId) return this.#fallbackId;
+    this.#pendingId ??= super.id().finally(() => {
+      this.#pendingId = undefined;
+    });
+    const id = await this.#pendingId;
+    if (!id.includes('://')) return id;
+    // If `GET /` fails, the ID is the URL, which must not be stored with a part of the password.
+    this.#fallbackId = this.#mayBeMisparsed ? redactedUrl(this.pouch) : id;
+    return this.#fallbackId;
+  }
+
+  override async info(): Promise<DatabaseInfo> {
+    const info = await super.info();
+    // PouchDB returns the body of an error response too.
+    if (info.update_seq !== undefined) this.recordPurgeCount(info);
+    return info;
+  }
+
+  /** With `skip_setup`, PouchDB's push never sends `GET /db`, so it must not depend on an answer. */
+  override optionalInfo(): Promise<DatabaseInfo | undefined> {
+    return resolveWithin(this.info(), MAX_OPTIONAL_WAIT_MS);
+  }
+
+  override async revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
+    if (Object.keys(request).length === 0) return {};
+    const diff = await super.revsDiff(request);
+    if (!this.isUnmodified('revsDiff')) return diff;
+    return parseRevsDiff(diff, request, this.#contextOf('Comparing revisions'));
+  }
+
+  override readRevisions(revisions: RevisionRef[]): Promise<BulkGetResult[]> {
+    const bulkGet: Method<'bulkGet'> = async (query) => {
+      const response = await this.call(() => withoutWrappers(this.pouch, 'bulkGet')(query));
+      if (this.isUnmodified('bulkGet')) this.#validate(response);
+      return response;
+    };
+    return bulkGetWithHistories(this.pouch, { docs: revisions, revs: true, latest: true }, bulkGet);
+  }
+
+  override createWrite({ options }: TransferSettings): WriteFunction {
+    return async (tally, { signal }) => {
+      try {
+        for (const docs of splitIntoUploads(tally.unresolvedDocs, options.batch_size)) {
+          throwIfAborted(signal);
+          if (this.#adapter && this.isUnmodified('bulkDocs'))
+            await this.#upload(this.#adapter, docs, tally);
+          else tally.recordResponse(docs, await this.bulkDocsUnwrapped(docs, options));
+        }
+        return undefined;
+      } catch (error) {
+        return error || new Error('The write failed without a reason');
+      }
+    };
+  }
+
+  override async putCheckpoint(checkpoint: NewDoc): Promise<void> {
+    const adapter = this.#adapter;
+    if (!adapter || !this.isUnmodified('put')) return super.putCheckpoint(checkpoint);
+    const put: Method<'put'> = (doc) =>
+      fromCallback((callback) => adapter._put?.({ ...doc }, {}, callback));
+    await this.call(() => withWrappers(this.pouch, 'put', put)(checkpoint));
+  }
+
+  override async probeQuorum(docs: NewDoc[]): Promise<void> {
+    if (this.#adapter) await this.#post(this.#adapter, docs, undefined);
+  }
+
+  async #upload(adapter: PouchInstance, docs: Doc[], tally: WriteTally): Promise<void> {
+    const { failureCount } = this;
+    const results = await this.#post(adapter, docs.map(copyForUpload), false);
+    const rejections = findRejections(results, docs, this.#contextOf('Writing documents'));
+    tally.recordUpload(docs, rejections, failureCount);
+  }
+
+  #post(adapter: PouchInstance, docs: NewDoc[], newEdits: false | undefined): Promise<unknown> {
+    return this.call(() =>
+      fromCallback((callback) => adapter._bulkDocs({ docs }, { new_edits: newEdits }, callback)),
+    );
+  }
+
+  /** Whether PouchDB may have taken parts of the password for the host or the path. */
+  get #mayBeMisparsed(): boolean {
+    const { pouch } = this;
+    return hasMalformedCredentials(pouch.name) || redactedUrl(pouch) !== canonicalUrl(pouch);
+  }
+
+  #recordFailure(error: unknown): void {
+    markAsNetworkError(error);
+    if (isThrottled(error)) this.slowDown();
+    if (mayBeOutage(error) || isThrottled(error)) this.#failureCount += 1;
+    const mayShowPassword = this.#mayBeMisparsed && messageOf(error).includes('://');
+    if (mayShowPassword && isRecord(error)) hideMisparsedUrl(error, redactedUrl(this.pouch));
+  }
+
+  #validate(response: unknown): void {
+    const results = getProperty(response, 'error') ? undefined : getProperty(response, 'results');
+    const invalid = (reason: string) =>
+      badShapeError(this.#contextOf('Fetching documents'), reason);
+    if (!isArrayOf(results, isBulkGetResult)) throw invalid('the response has no valid `results`');
+    for (const { id, docs: rows } of results) {
+      if (docsOf(rows).some(({ _id }) => _id !== id))
+        throw invalid(`the result for ${id} holds another document`);
+    }
+    // Without `_bulk_get`, PouchDB calls `get`, and returns its error, which has a `docId`, as a row.
+    const errors = results.flatMap(({ docs }) => docs.map(({ error }): unknown => error));
+    const requestErrors = errors.filter((error) => getProperty(error, 'docId'));
+    for (const error of requestErrors) this.#recordFailure(error);
+    // As in PouchDB, the documents that have arrived are written.
+    if (requestErrors.length < results.length) return;
+    throwIfSet(findGeneralFailure(requestErrors, results.length));
+  }
+
+  #contextOf(operation: string): RequestContext {
+    return { operation, url: canonicalUrl(this.pouch) };
+  }
+}
+
+/**
+ * Returns an error which shows that the server is down or refuses the user, if there is one.
+ *
+ * @param errors - One for each document whose request has failed.
+ * @param docCount - The number of documents that were requested.
+ */
+export function findGeneralFailure(errors: unknown[], docCount: number): unknown {
+  if (errors.length === docCount && docCount > MAX_ISOLATED_FAILURES) return errors[0];
+  return errors.find(
+    (error) =>
+      hasStatus(error, 401) || hasErrorClass(error, 'network', 'throttled', 'gatewayError'),
+  );
+}
+
+/** Does what `bulkDocs` does before it calls the adapter, which encodes attachments in place. */
+function copyForUpload(doc: Doc): Doc {
+  const copy = clone(doc);
+  if (copy._deleted) delete copy._attachments;
+  if (copy._attachments) copy._attachments = Object.fromEntries(uploadedAttachmentsOf(copy));
+  return copy;
+}
+
+/** Divides documents into PouchDB's batches, and joins those that are small. */
+function splitIntoUploads(docs: Doc[], batchSize = BUILTIN_BATCH_SIZE): Doc[][] {
+  const uploads: { docs: Doc[]; byteCount: number }[] = [];
+  const queue = [...docs];
+  while (queue.length > 0) {
+    const batch = takeWholeDocuments(queue, batchSize);
+    // With PouchDB, a design document validates the documents from the next batch on.
+    const staysAlone = batch.some((doc) => doc._attachments ?? isDesignDocId(doc._id));
+    const byteCount = staysAlone ? Infinity : totalJsonLength(batch);
+    const previous = uploads[uploads.length - 1];
+    if (previous && previous.byteCount + byteCount <= MAX_JOINED_UPLOAD_BYTES) {
+      previous.docs.push(...batch);
+      previous.byteCount += byteCount;
+    } else {
+      uploads.push({ docs: batch, byteCount });
+    }
+  }
+  return uploads.map((upload) => upload.docs);
+}

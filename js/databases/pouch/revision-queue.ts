@@ -1,0 +1,111 @@
+// Reads revisions with attachment stubs ahead of the writer, with one `bulkGet` at a time.
+import type { PouchDatabase } from './pouch-database.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import type { RevisionRef } from '../../protocol/types.js';
+import { Notifier, throwIfAborted } from '../../util/async.js';
+import { totalJsonLength } from '../../util/json.js';
+import { ReadSizer } from '../common/read-sizer.js';
+import { toResult } from '../common/fetch-results.js';
+import type { ReadResult } from './fetch-job.js';
+import { readOutcomes, type RevisionRead } from './read-outcomes.js';
+
+/**
+ * The revisions in the first and in the largest call, and the share of the buffer that a call aims
+ * at. A call cannot be cut off, so it stays near PouchDB's size even if the documents seem small.
+ */
+const LOCAL_LIMITS = { firstCount: 10, maxCount: 80, bufferShare: 1 / 8 };
+
+/** If the first `_bulk_get` fails, PouchDB never sends another one. So that one has its size. */
+const REMOTE_LIMITS = {
+  firstCount: BUILTIN_BATCH_SIZE,
+  maxCount: 2 * BUILTIN_BATCH_SIZE,
+  bufferShare: 1 / 4,
+};
+
+export class RevisionQueue {
+  readonly #source: PouchDatabase;
+  readonly #signal: AbortSignal;
+  /** Half of the buffer. The other half is read ahead while a result is written. */
+  readonly #maxResultBytes: number;
+  readonly #maxCallCount: number;
+  readonly #sizer: ReadSizer;
+  /** One list for each batch. A call does not span two batches. */
+  readonly #unread: RevisionRef[][] = [];
+  readonly #buffered: { read: RevisionRead; byteCount: number }[] = [];
+  #bufferedBytes = 0;
+  #isReading = false;
+  #failure: { error: unknown } | undefined;
+  readonly #updated = new Notifier();
+
+  constructor(source: PouchDatabase, maxBufferBytes: number, signal: AbortSignal) {
+    const limits = source.isRemote ? REMOTE_LIMITS : LOCAL_LIMITS;
+    this.#source = source;
+    this.#signal = signal;
+    this.#maxResultBytes = maxBufferBytes / 2;
+    this.#maxCallCount = limits.maxCount;
+    this.#sizer = new ReadSizer(maxBufferBytes * limits.bufferShare, limits.firstCount);
+  }
+
+  enqueue(revisions: readonly RevisionRef[]): void {
+    if (revisions.length > 0) this.#unread.push([...revisions]);
+    void this.#readAhead();
+  }
+
+  /**
+   * Returns the next revisions, at most `maxCount`.
+   *
+   * @param waitForAll - Wait for all of them, or for as many as fit into a result.
+   * @throws if the source has failed, and all earlier revisions are taken, or the signal aborts.
+   */
+  async take(maxCount: number, waitForAll: boolean): Promise<ReadResult> {
+    const minCount = waitForAll ? maxCount : 1;
+    while (this.#isReading && this.#buffered.length < minCount && !this.#signal.aborted) {
+      await this.#updated.wait(this.#signal);
+    }
+    throwIfAborted(this.#signal);
+    if (this.#failure && this.#buffered.length === 0) throw this.#failure.error;
+
+    let count = 0;
+    let takenBytes = 0;
+    for (const { byteCount } of this.#buffered) {
+      if (count === maxCount || takenBytes >= this.#maxResultBytes) break;
+      count += 1;
+      takenBytes += byteCount;
+    }
+    const reads = this.#buffered.splice(0, count).map(({ read }) => read);
+    this.#bufferedBytes -= takenBytes;
+    void this.#readAhead();
+    return { ...toResult(reads), count, byteCount: takenBytes };
+  }
+
+  /** Reads until the buffer is full or nothing is left. Never rejects. */
+  async #readAhead(): Promise<void> {
+    if (this.#isReading || this.#failure) return;
+    this.#isReading = true;
+    try {
+      while (this.#unread[0] && this.#hasRoom) await this.#readFrom(this.#unread[0]);
+    } catch (error) {
+      this.#failure = { error };
+    }
+    this.#isReading = false;
+    this.#updated.notifyAll();
+  }
+
+  get #hasRoom(): boolean {
+    return this.#bufferedBytes + this.#sizer.targetBytes <= this.#maxResultBytes;
+  }
+
+  async #readFrom(batch: RevisionRef[]): Promise<void> {
+    const revisions = batch.splice(0, Math.min(this.#sizer.fittingCount, this.#maxCallCount));
+    if (batch.length === 0) this.#unread.shift();
+    let totalBytes = 0;
+    for (const read of await readOutcomes(this.#source, revisions, this.#signal)) {
+      const byteCount = read.outcome.type === 'found' ? totalJsonLength(read.outcome.docs) : 0;
+      this.#buffered.push({ read, byteCount });
+      totalBytes += byteCount;
+    }
+    this.#bufferedBytes += totalBytes;
+    this.#sizer.record(revisions.length, totalBytes);
+    this.#updated.notifyAll();
+  }
+}

@@ -1,0 +1,204 @@
+// Classifies the errors of all requests, including the engine's, and limits and delays retries.
+import { inspectError, isDenial } from '../core/errors.js';
+import { getNumber, getProperty, isRecord, isString } from '../util/guards.js';
+
+export type ErrorClass =
+  /** There was no response. */
+  | 'network'
+  /** No data arrived within the idle timeout. */
+  | 'timeout'
+  /** The body is not JSON, is truncated, or has the wrong shape. */
+  | 'invalidResponse'
+  | 'serverError'
+  /** A proxy got no valid response in time. A smaller request may succeed. */
+  | 'gatewayError'
+  /** The server asks for fewer requests. */
+  | 'throttled'
+  | 'tooLarge'
+  /** The server or a firewall objects to the content. Other documents may succeed. */
+  | 'rejected'
+  /** The server lacks the endpoint, or the database. */
+  | 'unsupported'
+  /** Every retry would fail the same way. */
+  | 'permanent'
+  /** Not an HTTP failure, or a status that has no class. */
+  | 'unknown';
+
+/** Statuses that are not listed here are `permanent` (4xx) or `serverError` (5xx). */
+const CLASS_BY_STATUS: Record<number, ErrorClass> = {
+  400: 'rejected',
+  // CouchDB's own 403 is a denial, which is classified by its name. Any other 403 comes from a
+  // firewall.
+  403: 'rejected',
+  404: 'unsupported',
+  405: 'unsupported',
+  406: 'unsupported',
+  408: 'throttled',
+  413: 'tooLarge',
+  414: 'tooLarge',
+  415: 'unsupported',
+  425: 'throttled',
+  429: 'throttled',
+  431: 'tooLarge',
+  501: 'unsupported',
+  502: 'gatewayError',
+  503: 'throttled',
+  504: 'gatewayError',
+};
+
+/** The codes of errors that no `status` describes. */
+const CLASS_BY_CODE = new Map<string | undefined, ErrorClass>([
+  ['fast_sync_network', 'network'],
+  ['fast_sync_stalled', 'timeout'],
+  ['fast_sync_bad_json', 'invalidResponse'],
+  ['fast_sync_bad_shape', 'invalidResponse'],
+  ['fast_sync_restarts', 'permanent'],
+  ['fast_sync_events_withheld', 'permanent'],
+  ['fast_sync_storage_full', 'permanent'],
+  ['fast_sync_database_closed', 'permanent'],
+]);
+
+/**
+ * How often a request is tried. Most classes get few tries, so that an outage is reported within a
+ * second. The delays between the tries of a throttled request add up to about 16 s.
+ */
+export const MAX_TRIES: Readonly<Record<ErrorClass, number>> = {
+  throttled: 7,
+  network: 3,
+  invalidResponse: 3,
+  serverError: 3,
+  gatewayError: 3,
+  // The app's `fetch` may have waited for a login.
+  timeout: 2,
+  tooLarge: 1,
+  rejected: 1,
+  unsupported: 1,
+  permanent: 1,
+  unknown: 1,
+};
+
+/** The delay after the first failure. Short, because most failures affect a single request. */
+const INITIAL_RETRY_DELAY_MS = 250;
+
+/**
+ * The longest delay before a request is retried. If the server asks for more, the attempt fails and
+ * the replication's own backoff takes over, so that the app is informed.
+ */
+export const MAX_RETRY_DELAY_MS = 60_000;
+
+const appNetworkErrors = new WeakSet<object>();
+
+/**
+ * Classifies an error of the platform or the app's `fetch` as `network` without modifying it, because
+ * the app must receive it unchanged. Errors with a status, and denials, keep their class.
+ */
+export function markAsNetworkError(error: unknown): void {
+  if (isRecord(error) && !error.status && !isDenial(error)) appNetworkErrors.add(error);
+}
+
+/** @param error - Anything that a request threw, or an unsuccessful response. */
+export function classifyError(error: unknown): ErrorClass {
+  if (isRecord(error) && appNetworkErrors.has(error)) return 'network';
+  if (isDenial(error)) return 'permanent';
+  const { code, status = 0 } = inspectError(error);
+  const listedClass = CLASS_BY_CODE.get(code) ?? CLASS_BY_STATUS[status];
+  if (listedClass) return listedClass;
+  if (status >= 500) return 'serverError';
+  return status >= 400 ? 'permanent' : 'unknown';
+}
+
+export function hasErrorClass(error: unknown, ...classes: ErrorClass[]): boolean {
+  return classes.includes(classifyError(error));
+}
+
+/** Whether the request would fail again, even if it were smaller or had other documents. */
+export function isPermanent(error: unknown): boolean {
+  return hasErrorClass(error, 'permanent', 'unsupported');
+}
+
+export function isThrottled(error: unknown): boolean {
+  return hasErrorClass(error, 'throttled');
+}
+
+export function isTimeout(error: unknown): boolean {
+  return hasErrorClass(error, 'timeout');
+}
+
+export function isNetworkError(error: unknown): boolean {
+  return hasErrorClass(error, 'network');
+}
+
+/**
+ * Whether `fetch` or `Response.json` has failed, rather than a method that the app has replaced. The
+ * names are those of the Fetch Standard, and of node-fetch. An attachment's error loses its name.
+ */
+export function isFetchFailure(error: unknown): boolean {
+  if (!isNetworkError(error)) return false;
+  const { name = '', code } = inspectError(error);
+  return (
+    code === 'fast_sync_attachment' || ['TypeError', 'SyntaxError', 'FetchError'].includes(name)
+  );
+}
+
+/** Returns the status of the response, or `undefined` if there was no valid response. */
+export function responseStatusOf(error: unknown): number | undefined {
+  if (hasErrorClass(error, 'network', 'timeout', 'invalidResponse')) return undefined;
+  return getNumber(error, 'status') || undefined;
+}
+
+/** Whether the server may be down: there was no valid response, or one with a 5xx status. */
+export function mayBeOutage(error: unknown): boolean {
+  const status = responseStatusOf(error);
+  return status === undefined || status >= 500;
+}
+
+export interface BackoffOptions {
+  /** The delay after the first failure. */
+  initialMs: number;
+  maxMs?: number;
+}
+
+/**
+ * Returns the delay in milliseconds after `failures` consecutive failures. It doubles each time.
+ */
+export function backoffDelay(failures: number, options: BackoffOptions): number {
+  const { initialMs, maxMs = MAX_RETRY_DELAY_MS } = options;
+  if (failures < 1) return 0;
+  return Math.min(maxMs, initialMs * 2 ** (failures - 1));
+}
+
+/** Returns the delay in milliseconds before the next try. `Retry-After` takes precedence. */
+export function retryDelay(error: unknown, failures: number): number {
+  return retryAfterOf(error) ?? backoffDelay(failures, { initialMs: INITIAL_RETRY_DELAY_MS });
+}
+
+/**
+ * Parses a `Retry-After` header, which holds seconds or a date (RFC 9110, section 10.2.3).
+ *
+ * @returns The delay in milliseconds, or `undefined` unless the header names a time in the future.
+ */
+export function parseRetryAfter(
+  value: string | undefined,
+  nowEpochMs = Date.now(),
+): number | undefined {
+  if (!value) return undefined;
+  const seconds = Number(value);
+  const delayMs = Number.isNaN(seconds) ? Date.parse(value) - nowEpochMs : seconds * 1000;
+  return delayMs > 0 ? delayMs : undefined;
+}
+
+/**
+ * Returns the delay in milliseconds that the server asked for, if any.
+ *
+ * @param failure - An error or a response. PouchDB's `getAttachment` throws the response itself.
+ */
+export function retryAfterOf(failure: unknown): number | undefined {
+  return getNumber(failure, 'retryAfterMs') ?? parseRetryAfter(readRetryAfterHeader(failure));
+}
+
+function readRetryAfterHeader(response: unknown): string | undefined {
+  const headers = getProperty(response, 'headers');
+  const get = getProperty(headers, 'get');
+  const value: unknown = typeof get === 'function' ? get.call(headers, 'retry-after') : undefined;
+  return isString(value) ? value : undefined;
+}

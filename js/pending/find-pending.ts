@@ -1,0 +1,142 @@
+// Finds the documents that are not confirmed to be on the server, without sending a request.
+import { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { Log } from '../core/log.js';
+import {
+  isPouchInstance,
+  type DatabaseArgument,
+  type PouchInstance,
+  type ReplicateOptions,
+} from '../pouchdb-internals/members.js';
+import { normalizeOptions, whyInvalid } from '../pouchdb-internals/replication-options.js';
+import { seqNumber } from '../protocol/sequences.js';
+import type { RevisionRef } from '../protocol/types.js';
+import { throwIfAborted } from '../util/async.js';
+import { canonicalUrl } from '../util/url.js';
+import { UploadRecordView } from './record-view.js';
+import { readAllChanges } from './read-changes.js';
+import { findRecordStore } from './remote-state.js';
+import { scopeOf } from './scope.js';
+import { selectUnsaved } from './unsaved.js';
+
+/**
+ * After this many confirmed changes, advancing the watermark is cheaper than reading them again.
+ */
+const MIN_CHANGES_TO_COMPACT = 1_000;
+
+export interface PendingScan {
+  /** The leaves that are not confirmed to be on the server, by document ID. */
+  revsById: Map<string, string[]>;
+  /**
+   * The sequence of the last pending change that no push has processed yet, or 0 if there is none.
+   */
+  lastUnprocessedSeq: number;
+}
+
+/** Implements the public function of the same name, which index.ts documents. */
+export async function pendingUploads(
+  db: unknown,
+  remote: unknown,
+  options: unknown,
+): Promise<string[]> {
+  assertLocal('pendingUploads', db);
+  assertRemote('pendingUploads', remote);
+  const { copy, push } = normalizeOptions(options);
+  assertValid('pendingUploads', push);
+  const resolvedRemote =
+    typeof remote === 'string'
+      ? canonicalUrl(remote, { ...db.constructor.__defaults, ...copy })
+      : remote;
+  return listPending(db, resolvedRemote, push);
+}
+
+/** Implements `fastSync.pendingUploads()` of a replication, or of both directions of a `sync`. */
+export async function pendingUploadsOf(
+  directions: { source: PouchInstance; target: PouchInstance; options: ReplicateOptions }[],
+): Promise<string[]> {
+  const push = directions.find(({ source, target }) => target._remote && !source._remote);
+  if (push) return listPending(push.source, push.target, push.options);
+  const pull = directions.find(({ source, target }) => source._remote && !target._remote);
+  return pull ? listPending(pull.target, pull.source, {}) : [];
+}
+
+async function listPending(
+  db: PouchInstance,
+  remote: DatabaseArgument,
+  pushOptions: ReplicateOptions,
+): Promise<string[]> {
+  const { revsById } = await scanPending(new PouchDatabase(db, new Log()), remote, pushOptions);
+  return Array.from(revsById.keys());
+}
+
+/** @throws {TypeError} if PouchDB cannot replicate with these options. */
+export function assertValid(caller: string, options: ReplicateOptions): void {
+  const reason = whyInvalid(options);
+  if (reason) throw new TypeError(`${caller}: ${reason}`);
+}
+
+/** @throws {TypeError} unless the first argument of `caller` is a local database. */
+export function assertLocal(caller: string, db: unknown): asserts db is PouchInstance {
+  if (isPouchInstance(db) && !db._remote) return;
+  throw new TypeError(`${caller}: the first argument must be a local database`);
+}
+
+/** @throws {TypeError} unless the second argument of `caller` is a remote database or a string. */
+export function assertRemote(caller: string, remote: unknown): asserts remote is DatabaseArgument {
+  if (typeof remote === 'string' || (isPouchInstance(remote) && remote._remote)) return;
+  throw new TypeError(`${caller}: the second argument must be a remote database or its URL`);
+}
+
+/** @param pushOptions - The filter of the push. */
+export async function scanPending(
+  local: PouchDatabase,
+  remote: DatabaseArgument,
+  pushOptions: ReplicateOptions,
+  signal?: AbortSignal,
+): Promise<PendingScan> {
+  const scope = scopeOf(pushOptions);
+  const recordStore = await findRecordStore(local, remote);
+  // Remove obsolete missing revisions first, so that the scan finds the leaves that replaced them.
+  await recordStore?.removeObsolete();
+  const records = await new UploadRecordView(recordStore, scope).load();
+  const { watermark, epoch } = records;
+
+  const revsById = new Map<string, string[]>();
+  // These may have been recorded for another scope.
+  const missingLeaves: RevisionRef[] = [];
+  let lastUnprocessedSeq = 0;
+  let confirmedSeq = watermark;
+  await readAllChanges(local, pushOptions, watermark, async (changes) => {
+    throwIfAborted(signal);
+    // A pull records revisions before it writes them, so load the records after the changes.
+    await records.load();
+    for (const change of changes) {
+      const seq = seqNumber(change.seq);
+      const pendingLeaves = change.leaves.filter((leaf) => !records.isOnServer(leaf, seq));
+      const isUnprocessed = pendingLeaves.some((leaf) => !records.isRecordedMissing(leaf));
+      if (isUnprocessed) {
+        const revs = pendingLeaves.map(({ rev }) => rev);
+        revsById.set(change.id, revs);
+        lastUnprocessedSeq = Math.max(lastUnprocessedSeq, seq);
+      } else {
+        missingLeaves.push(...pendingLeaves);
+      }
+      if (revsById.size === 0 && missingLeaves.length === 0 && seq !== Infinity) confirmedSeq = seq;
+    }
+  });
+
+  const wereRecordsReplaced = recordStore
+    ? records.epoch !== epoch
+    : (await findRecordStore(local, remote)) !== undefined;
+  if (wereRecordsReplaced) return scanPending(local, remote, pushOptions, signal);
+
+  if (recordStore) {
+    const missing = [...missingLeaves, ...records.missing];
+    for (const { id, rev } of await selectUnsaved(local, recordStore, missing))
+      revsById.set(id, [...(revsById.get(id) ?? []), rev]);
+  }
+  // With per-tab sequences, another tab may still write before `confirmedSeq`.
+  const shouldCompact =
+    confirmedSeq - watermark >= MIN_CHANGES_TO_COMPACT && !local.hasPerTabSequences;
+  if (shouldCompact) await recordStore?.compact(scope, confirmedSeq, epoch);
+  return { revsById, lastUnprocessedSeq };
+}

@@ -1,0 +1,276 @@
+// Tracks which revisions the remote database of a running replication has. Both directions of a
+// `sync` share one instance.
+import { PageQuery } from '../databases/pouch/page-query.js';
+import { isLocal, type Database } from '../databases/open.js';
+import { findLoss, type LossOptions } from '../databases/common/lost-revisions.js';
+import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { cacheServer, loadCachedServer } from '../databases/pouch/server-cache.js';
+import { hasWriteQuorum } from '../databases/common/write-quorum.js';
+import { hasStatus } from '../core/errors.js';
+import { mayBeOutage } from '../http/error-classes.js';
+import { builtinReadSize } from '../core/options.js';
+import type { DatabaseArgument, ReplicateOptions } from '../pouchdb-internals/members.js';
+import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
+import { leavesOf, leavesOfAll } from '../protocol/revisions.js';
+import type { DocLeaves, RevisionRef } from '../protocol/types.js';
+import { canonicalUrl } from '../util/url.js';
+import { PulledRevisions, type PulledPage } from './pulled-revisions.js';
+import { UploadRecordView } from './record-view.js';
+import { UploadRecordStore } from './record-store.js';
+import { scopeOf } from './scope.js';
+
+/** If more are pulled before the push reads their changes, it compares them at once. */
+const MAX_RECENT_PULLS = 20_000;
+
+/** The number of changes that a restore check looks up. It equals PouchDB's default batch size. */
+const RESTORE_SAMPLE_ROWS = 100;
+
+/**
+ * A restore check samples the most recent local sequences. If they contain no confirmed revision,
+ * the number of sequences to look back is multiplied by this factor.
+ */
+const SAMPLE_RANGE_GROWTH = 4;
+
+/**
+ * Returns the record store for `remote`, using the server ID that was cached at the last connection
+ * to it. Returns `undefined` if no ID is cached. Sends no request.
+ */
+export async function findRecordStore(
+  local: PouchDatabase,
+  remote: DatabaseArgument,
+): Promise<UploadRecordStore | undefined> {
+  const server = await loadCachedServer(local, remote);
+  return server && new UploadRecordStore(local, canonicalUrl(remote), server.id);
+}
+
+export class RemoteState {
+  readonly local: PouchDatabase;
+  /** It is replaced if the replication changes to the plain route. */
+  remote: Database;
+  readonly recentPulls = new PulledRevisions();
+  #recordStore: Promise<UploadRecordStore> | undefined;
+  #interruptedPullCheck: Promise<void> | undefined;
+  #restoreCount = 0;
+
+  constructor(local: PouchDatabase, remote: Database) {
+    this.local = local;
+    this.remote = remote;
+  }
+
+  /** Returns `undefined` unless exactly one of the two databases is remote. */
+  static between(first: Database, second: Database): RemoteState | undefined {
+    const [local, remote] = first.isRemote ? [second, first] : [first, second];
+    return isLocal(local) && remote.isRemote ? new RemoteState(local, remote) : undefined;
+  }
+
+  /** How often the server was found to have lost documents. */
+  get restoreCount(): number {
+    return this.#restoreCount;
+  }
+
+  /** Returns the record store. The first call identifies the server, which takes a request. */
+  recordStore(): Promise<UploadRecordStore> {
+    this.#recordStore ??= this.#openRecordStore().catch((error: unknown) => {
+      this.#recordStore = undefined;
+      throw error;
+    });
+    return this.#recordStore;
+  }
+
+  /** Call this after a failure, during which the server may have been restored or replaced. */
+  reset(): void {
+    this.#recordStore = undefined;
+    this.#interruptedPullCheck = undefined;
+    this.recentPulls.clear();
+  }
+
+  /**
+   * Records that the server has these revisions. Never rejects.
+   *
+   * Call this before they are written, so that they never count as pending, but not before they are
+   * downloaded: of revisions that never arrive, {@link checkForRestore} only knows the newest.
+   *
+   * @param writeCount - At most this many revisions are written until their documents are stored.
+   */
+  async recordPulled(
+    revisions: RevisionRef[],
+    page: PulledPage,
+    { writeCount = revisions.length } = {},
+  ): Promise<void> {
+    const present = revisions.filter((leaf) => !this.recentPulls.pageOf(leaf));
+    if (present.length === 0) return;
+    if (this.recentPulls.size > MAX_RECENT_PULLS) this.recentPulls.clear();
+    this.recentPulls.add(present, page);
+    try {
+      const [recordStore, updateSeq] = await Promise.all([
+        this.recordStore(),
+        this.local.updateSeq(),
+      ]);
+      // Estimate the local sequence after the write, at one sequence per revision. The hashes of
+      // these revisions are kept until the watermark reaches it, so it need not be exact.
+      await recordStore.record({ present, presentSeq: updateSeq + writeCount, isPulled: true });
+    } catch (error) {
+      this.local.log.warn(
+        'Recording pulled revisions failed; they are pending until the next push',
+        error,
+      );
+    }
+  }
+
+  /**
+   * Records which pulled revisions were written. Later, `revs_limit` may have pruned them, which
+   * looks like a failed write. Never rejects.
+   */
+  async confirmWrites(): Promise<void> {
+    await this.#findUnwritten().catch(
+      this.local.log.ignoreFailureOf('Confirming pulled revisions'),
+    );
+  }
+
+  /**
+   * Records that both databases have the leaves of these rows. Leaves that the server denied
+   * earlier are removed from the list of missing revisions.
+   */
+  async recordShared(rows: DocLeaves[]): Promise<void> {
+    if (rows.length === 0) return;
+    const recordStore = await this.recordStore();
+    await recordStore.record({ present: leavesOfAll(rows) });
+  }
+
+  /** Clears the upload records, because the server has lost documents. */
+  async handleRestore(): Promise<void> {
+    this.local.log.warn('The server may have lost documents; discarding the upload records');
+    this.#restoreCount += 1;
+    this.recentPulls.clear();
+    const recordStore = await this.recordStore();
+    await recordStore.clear();
+  }
+
+  /** Makes the changes after `seq` pending, because one node may hold their only copy. */
+  async handleLostQuorum(seq: number): Promise<void> {
+    this.local.log.warn('The server has accepted a write without a quorum; uploads stay pending');
+    const recordStore = await this.recordStore();
+    await recordStore.suspend(seq);
+  }
+
+  /** Whether the records say that the server has no write quorum. */
+  async lacksQuorum(): Promise<boolean> {
+    const recordStore = await this.recordStore();
+    const state = await recordStore.read();
+    return state.lacksQuorum;
+  }
+
+  /**
+   * Records confirmations again if the server has a write quorum, and returns whether it has.
+   *
+   * @throws if the server cannot be reached.
+   */
+  async resumeIfQuorum(signal: AbortSignal): Promise<boolean> {
+    if (!(await hasWriteQuorum(this.remote, signal))) return false;
+    const recordStore = await this.recordStore();
+    await recordStore.resume();
+    return true;
+  }
+
+  /**
+   * Calls {@link handleRestore} if the server lacks any of a sample of the revisions that it is
+   * recorded to have. This is for a checkpoint that has gone back, which a stale replica or a cache
+   * causes too, and for replications whose checkpoints cannot reveal a restore. A failed lookup is
+   * ignored, because a gateway may deny the request to a read-only user.
+   *
+   * @param pushOptions - The filter of the push.
+   * @param isSuspected - A checkpoint points to a restore, and the next one will erase that sign. A
+   *   lookup that gets a 404, a 5xx status or no response then counts as a restore.
+   */
+  async checkForRestore(
+    pushOptions: ReplicateOptions,
+    { isSuspected = false } = {},
+  ): Promise<void> {
+    const hasLostRevisions = await this.#lacksRecordedRevisions(pushOptions, { isSuspected }).catch(
+      (error: unknown) => {
+        this.local.log.debug('Checking for a restore failed', error);
+        return isSuspected && (hasStatus(error, 404) || mayBeOutage(error));
+      },
+    );
+    if (hasLostRevisions) await this.handleRestore();
+  }
+
+  /**
+   * Checks for a restore if a pulled revision was recorded but not written, because no checkpoint
+   * may cover that record. Runs once until {@link reset} is called. Never rejects.
+   */
+  checkInterruptedPull(): Promise<void> {
+    const check = async () => {
+      const unwritten = await this.#findUnwritten();
+      if (unwritten.length > 0) await this.checkForRestore({});
+    };
+    this.#interruptedPullCheck ??= check().catch(
+      this.local.log.ignoreFailureOf('Checking for a restore'),
+    );
+    return this.#interruptedPullCheck;
+  }
+
+  async #findUnwritten(): Promise<RevisionRef[]> {
+    const recordStore = await this.recordStore();
+    return recordStore.confirmWrites();
+  }
+
+  async #lacksRecordedRevisions(
+    pushOptions: ReplicateOptions,
+    options: LossOptions,
+  ): Promise<boolean> {
+    const written = await this.#sampleNewestRecorded(pushOptions);
+    const unwritten = await this.#findUnwritten();
+    const sample = [...written, ...unwritten];
+    if (sample.length === 0) return false;
+    const loss = await findLoss(this.remote, sample, options);
+    return loss === 'lost';
+  }
+
+  /** Samples the newest confirmed revisions, because those are the ones that a restore loses. */
+  async #sampleNewestRecorded(pushOptions: ReplicateOptions): Promise<RevisionRef[]> {
+    const records = await new UploadRecordView(
+      await this.recordStore(),
+      scopeOf(pushOptions),
+    ).load();
+    if (records.lastSeq === 0) return [];
+    const pageQuery = new PageQuery({
+      changesOptions: toChangesOptions(pushOptions),
+      maxQueryRows: builtinReadSize(pushOptions.batch_size),
+      filter: createChangeFilter(pushOptions),
+      query: (query) => this.local.changes(query),
+    });
+    for (let rangeLength = RESTORE_SAMPLE_ROWS; ; rangeLength *= SAMPLE_RANGE_GROWTH) {
+      const since = Math.max(0, records.lastSeq - rangeLength);
+      const { changes } = await pageQuery.read(since, RESTORE_SAMPLE_ROWS);
+      const sample = changes.flatMap((change) =>
+        leavesOf(change).filter((leaf) => records.isOnServer(leaf, change.seq)),
+      );
+      if (sample.length > 0 || since === 0) return sample;
+    }
+  }
+
+  async #openRecordStore(): Promise<UploadRecordStore> {
+    const { local, remote } = this;
+    const id = await remote.id();
+    const isCouch = await remote.isCouchDB();
+    const usesPassword = remote.server?.usesPassword ?? false;
+    const url = canonicalUrl(remote.pouch);
+    try {
+      return new UploadRecordStore(
+        local,
+        url,
+        await cacheServer(local, remote.pouch, { id, isCouch, usesPassword }),
+      );
+    } catch (error) {
+      // A full disk must not stop a push. But `findRecordStore` would still use the cached ID of
+      // the previous server, so clear that server's upload records.
+      local.log.warn("Storing the server's ID failed", error);
+      const previous = await findRecordStore(local, url).catch(
+        local.log.ignoreFailureOf("Reading the server's ID"),
+      );
+      await previous?.clear();
+      return new UploadRecordStore(local, url, id);
+    }
+  }
+}

@@ -1,0 +1,96 @@
+// Lets PouchDB's built-in replicator continue a replication, behind the emitter that the app holds.
+//
+// That is needed if a wrapper of `db.changes()` withholds or delays events. The built-in replicator
+// accepts an event for as long as it runs, which is much longer than the plugin would. The plugin
+// cannot tell a late event from one that never comes, so it could only lose a document or expose it.
+import type { BuiltinReplication, ReplicateOptions } from '../pouchdb-internals/members.js';
+import type { Direction } from './direction.js';
+import type { Counters, ReplicationResult } from './state-machine.js';
+
+/** The events of pouchdb-replication that have no counters. */
+const PLAIN_EVENTS = ['active', 'paused', 'denied', 'checkpoint'];
+
+const warnedSources = new WeakSet<object>();
+
+export interface HandOverOptions {
+  direction: Direction;
+  /** What the plugin has replicated. It is added to the built-in replicator's results. */
+  counters: Counters;
+  /** Resolves when the checkpoint to continue from is written. Must not reject. */
+  checkpointWritten: Promise<void> | undefined;
+}
+
+/** Resolves when the built-in replicator has started. It then ends the replication. */
+export async function handOver(options: HandOverOptions): Promise<void> {
+  const { direction, counters, checkpointWritten } = options;
+  const { replication, context, hooks } = direction;
+  warnOnce(direction);
+  context.stats.end();
+  replication.setCancelHandler(() => {});
+  await checkpointWritten;
+
+  const builtin = hooks.startBuiltinReplicator(toBuiltinOptions(context.options));
+  forwardEvents(builtin, direction, counters);
+  replication.setCancelHandler(() => builtin.cancel());
+  if (replication.cancelled) builtin.cancel();
+  else builtin.state = replication.state;
+}
+
+function warnOnce({ context: { source, log } }: Direction): void {
+  if (warnedSources.has(source.pouch)) return;
+  warnedSources.add(source.pouch);
+  log.warnAboutSetup(
+    "PouchDB's built-in replicator continues, because a wrapper of db.changes() withholds or " +
+      'delays `change` events. Emit each event before the result, or remove its row from the result.',
+  );
+}
+
+/** `since` has been stored as the checkpoint. PouchDB checks some options with `in`. */
+function toBuiltinOptions(options: ReplicateOptions): ReplicateOptions {
+  const entries = Object.entries(options);
+  return Object.fromEntries(
+    entries.filter(([name, value]) => name !== 'since' && value !== undefined),
+  );
+}
+
+function forwardEvents(
+  builtin: BuiltinReplication,
+  direction: Direction,
+  counters: Counters,
+): void {
+  const { replication, hooks } = direction;
+  let earlier: Counters | undefined = counters;
+  const withEarlier = <Result extends Counters>(result: Result) =>
+    earlier ? addCounters(result, earlier) : result;
+  const emit = (event: string, value: unknown) => {
+    if (!replication.cancelled) replication.state = builtin.state;
+    replication.emit(event, value);
+  };
+
+  builtin.on('active', () => hooks.onRevisionsMissing());
+  for (const event of PLAIN_EVENTS) builtin.on(event, (value: unknown) => emit(event, value));
+  builtin.on('change', (info: Counters) => emit('change', withEarlier(info)));
+  builtin.on('requestError', (error: { result: Counters }) => {
+    error.result = withEarlier(error.result);
+    // PouchDB counts from zero after each failure.
+    earlier = undefined;
+    emit('requestError', error);
+  });
+  builtin.on('complete', (result: ReplicationResult) =>
+    direction.end({ event: 'complete', value: withEarlier(result) }),
+  );
+  builtin.on('error', (error: Error & { result: Counters }) => {
+    error.result = withEarlier(error.result);
+    direction.end({ event: 'error', value: error });
+  });
+}
+
+function addCounters<Result extends Counters>(result: Result, earlier: Counters): Result {
+  return {
+    ...result,
+    docs_read: earlier.docs_read + result.docs_read,
+    docs_written: earlier.docs_written + result.docs_written,
+    doc_write_failures: earlier.doc_write_failures + result.doc_write_failures,
+    errors: [...earlier.errors, ...result.errors],
+  };
+}

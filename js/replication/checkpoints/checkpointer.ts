@@ -1,0 +1,541 @@
+// Writes the position of one attempt to both databases, in the background. The position at which a
+// replication resumes may lag behind the documents, but is never ahead of them. Each write also
+// checks that the database was not restored.
+import { isLocal, isPlainRemote, type Database } from '../../databases/open.js';
+import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
+import type { Sample } from '../../databases/common/write-tally.js';
+import { inspectError, RestartRequiredError } from '../../core/errors.js';
+import { isThrottled } from '../../http/error-classes.js';
+import type { Log } from '../../core/log.js';
+import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
+import {
+  entriesOf,
+  findSharedEntry,
+  findSharedSeq,
+  isEarlier,
+  type CheckpointDoc,
+  type CheckpointPosition,
+} from '../../protocol/checkpoint.js';
+import { leavesOfAll } from '../../protocol/revisions.js';
+import { isRelativeSeq } from '../../protocol/sequences.js';
+import type { DocLeaves, Seq } from '../../protocol/types.js';
+import {
+  awaitLater,
+  Notifier,
+  onAbort,
+  throwIfAborted,
+  withGracePeriod,
+} from '../../util/async.js';
+import { CheckpointLog, MAX_SAMPLED_REVISIONS } from './checkpoint-log.js';
+import type { EchoCheck, Echoes } from '../echoes.js';
+import type { FeedGuard } from './feed-guard.js';
+import type { OwnCheckpoint } from './own-checkpoint.js';
+import type { RestoreDetector } from './restore-detector.js';
+
+/**
+ * The delay of a checkpoint in a backlog, and the minimum time between two. Each costs up to four
+ * requests, and a short transfer would have to wait for them before it writes its last one.
+ */
+const WRITE_INTERVAL_MS = 1_000;
+
+/** The minimum delay after the backlog. It lets the changes of one write share a checkpoint. */
+const PROMPT_WRITE_DELAY_MS = 200;
+
+/**
+ * How long the plain route waits for a checkpoint after its attempt has ended. PouchDB's requests
+ * have no timeout, so one that hangs would block `cancel()`, later attempts and other tabs.
+ */
+const PLAIN_ROUTE_GRACE_MS = 3_000;
+
+/** For each replication ID, the final writes of attempts that have ended. These never reject. */
+const finalWrites = new Map<string, Promise<void>>();
+
+/**
+ * Waits until the earlier attempts with this replication ID have written their final checkpoints.
+ */
+export async function waitForFinalCheckpoint(replicationId: string): Promise<void> {
+  await finalWrites.get(replicationId);
+}
+
+export interface CheckpointerOptions {
+  source: Database;
+  target: Database;
+  replicationId: string;
+  /** PouchDB's `checkpoint` option. */
+  mode: ReplicateOptions['checkpoint'];
+  restoreDetector: RestoreDetector;
+  feedGuard: FeedGuard;
+  /** Only for a replication with a filter. */
+  ownCheckpoint: OwnCheckpoint | undefined;
+  /** Returns the changes whose comparison a push has postponed until the next checkpoint. */
+  getEchoes: () => Echoes | undefined;
+  /** See `PushTracker.prepareQuorumCheck`. Only a push returns a function. */
+  prepareQuorumCheck: () => (() => Promise<void>) | undefined;
+  /** Is called if a write or a check in the background fails. */
+  onError: (error: unknown) => void;
+  log: Log;
+  /**
+   * When this aborts, a scheduled checkpoint is written without retries, and no further one is
+   * accepted.
+   */
+  signal: AbortSignal;
+}
+
+export interface StartingPoint {
+  /** The sequence that both databases have reached, or 0. */
+  since: Seq;
+  /** The two documents have a session in common, so the replication has run between them before. */
+  sharesSession: boolean;
+  /** The source's document is ahead of `since`, so the target may have been restored. */
+  isSourceAhead: boolean;
+  isTargetAhead: boolean;
+}
+
+interface ScheduledWrite {
+  /** A value of `performance.now()`, or `now` for a write without any delay. */
+  dueAt: number | 'now';
+  /** The replication is waiting for this write. */
+  isAwaited: boolean;
+  /** Receives the new {@link Checkpointer.fingerprint}. */
+  onWritten: ((fingerprint: string | undefined) => void) | undefined;
+}
+
+export class Checkpointer {
+  readonly #options: CheckpointerOptions;
+  readonly #sessionId = `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`;
+  /** These are `undefined` if the `checkpoint` option excludes the database. */
+  readonly #sourceLog: CheckpointLog | undefined;
+  readonly #targetLog: CheckpointLog | undefined;
+  /** The database that other tabs may use too. `undefined` between two servers. */
+  readonly #local: PouchDatabase | undefined;
+  /** Keeps a late response from having any effect, because another attempt may have started. */
+  readonly #abandon = new AbortController();
+  #isSourceReadOnly = false;
+  #localSourceError: unknown;
+
+  #position: CheckpointPosition = { last_seq: 0 };
+  /** Both documents have `#position`, or a write of it is scheduled. */
+  #isPositionSaved = false;
+  /**
+   * The position that is being written is the app's `since`, which may be ahead of the documents.
+   */
+  #isOverwriting = false;
+  #hasCaughtUp = false;
+  /** Samples of the revisions that no checkpoint covers yet. */
+  readonly #samples: Sample[][] = [];
+
+  #scheduled: ScheduledWrite | undefined;
+  readonly #rescheduled = new Notifier();
+  #lastWriteAt = -Infinity;
+  /**
+   * The chain of writes. If it rejects, it stays rejected, so nothing is written after a failed
+   * check.
+   */
+  #pendingWrites: Promise<void> | undefined;
+
+  constructor(options: CheckpointerOptions) {
+    const { source, target, replicationId, mode, signal } = options;
+    const abandoned = this.#abandon.signal;
+    const createLog = (database: Database) =>
+      new CheckpointLog({ database, replicationId, sessionId: this.#sessionId, signal, abandoned });
+    this.#options = options;
+    this.#local = [source, target].find(isLocal);
+    this.#sourceLog = mode === false || mode === 'target' ? undefined : createLog(source);
+    this.#targetLog = mode === false || mode === 'source' ? undefined : createLog(target);
+    onAbort(signal, () => this.#writeFinalCheckpoint());
+  }
+
+  get isWriting(): boolean {
+    return this.#pendingWrites !== undefined;
+  }
+
+  /** Whether a checkpoint has yet to look up pulled revisions. */
+  get hasEchoes(): boolean {
+    return this.#options.getEchoes()?.isEmpty === false;
+  }
+
+  /** Why the last checkpoint of a local source could not be written, if it could not. */
+  get localSourceError(): unknown {
+    return this.#localSourceError;
+  }
+
+  /**
+   * Identifies the state of the checkpoint documents. `undefined` if one of them has no session.
+   */
+  get fingerprint(): string | undefined {
+    const docs = this.#lastKnownDocs;
+    const newestEntries = docs.flatMap((doc) => entriesOf(doc).slice(0, 1));
+    if (docs.length === 0 || newestEntries.length < docs.length) return undefined;
+    return JSON.stringify(
+      newestEntries.map((entry) => [entry.session_id, entry.last_seq, entry.writes_ahead]),
+    );
+  }
+
+  /** Reads both documents, and returns where the attempt has to start. */
+  async read(): Promise<StartingPoint> {
+    await waitForFinalCheckpoint(this.#options.replicationId);
+    return this.#withLock('shared', () => this.#readDocuments());
+  }
+
+  async #readDocuments(): Promise<StartingPoint> {
+    const { source, ownCheckpoint, signal } = this.#options;
+    throwIfAborted(signal);
+    const sourceRead = this.#sourceLog && awaitLater(this.#sourceLog.read());
+    const targetDoc = await this.#targetLog?.read();
+    // Without a local checkpoint, a pull starts at 0 whatever the server's document says.
+    const isFirstPull = this.#targetLog && !targetDoc && source.isRemote;
+    const sourceDoc = isFirstPull ? undefined : await sourceRead;
+
+    const sharedSeq = await this.#findSharedSeq(sourceDoc, targetDoc);
+    throwIfAborted(this.#abandon.signal);
+    // PouchDB stores `since: 'now'` literally until its first batch. Resuming there would skip
+    // every change that was made in the meantime.
+    const storedSeq = !sharedSeq || isRelativeSeq(sharedSeq) ? 0 : sharedSeq;
+    const sharedEntry = findSharedEntry(sourceDoc, targetDoc);
+    const docs = this.#lastKnownDocs;
+    const ownSeq = ownCheckpoint?.findEarlierSeq(storedSeq, docs);
+    if (ownSeq === undefined)
+      ownCheckpoint?.record((sharedEntry ?? docs[0])?.session_id, storedSeq);
+    const since = ownSeq ?? storedSeq;
+    this.#position = { last_seq: since };
+    this.#isPositionSaved =
+      since !== 0 && [sourceDoc, targetDoc].every((doc) => !doc || doc.last_seq === since);
+    const isAhead = (doc: CheckpointDoc | undefined) =>
+      doc !== undefined && isEarlier({ last_seq: storedSeq }, doc);
+    return {
+      since,
+      sharesSession: sharedEntry !== undefined,
+      isSourceAhead: isAhead(sourceDoc),
+      isTargetAhead: isAhead(targetDoc),
+    };
+  }
+
+  /**
+   * Replaces the stored position with the app's `since`. Call this before {@link read}.
+   *
+   * @throws {RestartRequiredError} if conflicts prevented the write.
+   */
+  async overwrite(seq: Seq): Promise<void> {
+    if (!this.#isEnabled) return;
+    this.#isOverwriting = true;
+    this.save(seq, { isUrgent: false });
+    await this.flush();
+    this.#isOverwriting = false;
+    if (this.#isPositionSaved) return;
+    throw new RestartRequiredError(
+      'The checkpoint for `since` could not be written because of repeated conflicts',
+    );
+  }
+
+  /** Call this at the end of the feed. From then on, a checkpoint after a transfer is urgent. */
+  markCaughtUp(): void {
+    this.#hasCaughtUp = true;
+    this.#options.getEchoes()?.markCaughtUp();
+  }
+
+  /** Adds revisions that a remote target has, for the restore check of the next checkpoint. */
+  addSamples(samples: Sample[]): void {
+    if (samples.length === 0 || !this.#targetLog?.database.isRemote) return;
+    this.#samples.push(samples);
+    this.#targetLog.addRevisions(samples);
+  }
+
+  /** Adds rows of the source's feed, for the restore check while its checkpoint reads are stale. */
+  addSourceChanges(changes: DocLeaves[]): void {
+    const { source } = this.#options;
+    // The app's own `changes` may decrypt IDs, and a lookup would reveal them.
+    if (!source.isRemote || !source.isUnmodified('changes')) return;
+    this.#sourceLog?.addRevisions(leavesOfAll(changes.slice(-MAX_SAMPLED_REVISIONS)));
+  }
+
+  /**
+   * Schedules a checkpoint at `seq`, up to which every change must be confirmed, or an echo.
+   *
+   * @param isUrgent - Write it without any delay.
+   */
+  save(seq: Seq, { isUrgent }: { isUrgent: boolean }): void {
+    if (this.#options.signal.aborted) return;
+    if (seq === this.#position.last_seq && this.#isPositionSaved) return;
+    this.#position = { last_seq: seq };
+    // A write that is in doubt restarts the attempt, so all pages until then are read in vain.
+    const isPrompt = this.#hasCaughtUp || this.#options.feedGuard.isInDoubt;
+    const delayMs = isPrompt ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
+    const dueAt = Math.max(performance.now() + delayMs, this.#lastWriteAt + WRITE_INTERVAL_MS);
+    this.#schedule(isUrgent ? 'now' : dueAt);
+  }
+
+  /**
+   * Schedules a change of both documents that keeps `last_seq`, so that a later restore is noticed.
+   */
+  touch({
+    isUrgent,
+    onWritten,
+  }: {
+    isUrgent: boolean;
+    onWritten?: ScheduledWrite['onWritten'];
+  }): void {
+    const { last_seq, writes_ahead = 0 } = this.#position;
+    this.#position = { last_seq, writes_ahead: writes_ahead + 1 };
+    this.#schedule(isUrgent ? 'now' : performance.now() + WRITE_INTERVAL_MS, onWritten);
+  }
+
+  /**
+   * Checks in the background that the source still has its last checkpoint, and calls `onError` if
+   * not. PouchDB reads its checkpoints again after every failure of the feed, and so detects a
+   * restore even while it is idle.
+   */
+  checkSource(): void {
+    const sourceLog = this.#sourceLog;
+    const expected = sourceLog?.lastKnown;
+    if (!sourceLog || !expected) return;
+    const { restoreDetector, onError, signal } = this.#options;
+    const check = async (stored: CheckpointDoc | undefined) => {
+      // A write in the meantime has made the same check, and `stored` may be from before it.
+      if (sourceLog.lastKnown === expected && !signal.aborted)
+        await restoreDetector.checkDocument(sourceLog, stored, signal);
+    };
+    sourceLog.peek().then(check).catch(onError);
+  }
+
+  /**
+   * Writes a scheduled checkpoint now, and waits for it.
+   *
+   * @param isAwaited - False if the replication may upload meanwhile.
+   * @throws The error of a failed write.
+   */
+  async flush({ isAwaited = true } = {}): Promise<void> {
+    if (this.#scheduled) {
+      this.#scheduled.dueAt = 'now';
+      this.#scheduled.isAwaited ||= isAwaited;
+    }
+    this.#rescheduled.notifyAll();
+    await this.#pendingWrites;
+  }
+
+  /** Like {@link flush}, but only if the target has revisions that no checkpoint covers yet. */
+  async flushUncovered(): Promise<void> {
+    if (this.#samples.length > 0 || this.hasEchoes) await this.flush();
+  }
+
+  /** Like {@link flush}, but only if there are echoes, and without holding back uploads. */
+  async flushEchoes(): Promise<void> {
+    if (this.hasEchoes) await this.flush({ isAwaited: false });
+  }
+
+  get #isEnabled(): boolean {
+    return !this.#options.signal.aborted && Boolean(this.#sourceLog ?? this.#targetLog);
+  }
+
+  get #writableSourceLog(): CheckpointLog | undefined {
+    return this.#isSourceReadOnly ? undefined : this.#sourceLog;
+  }
+
+  /** The documents that this replication writes. */
+  get #lastKnownDocs(): (CheckpointDoc | undefined)[] {
+    const logs = [this.#writableSourceLog, this.#targetLog].filter((log) => log !== undefined);
+    return logs.map((log) => log.lastKnown);
+  }
+
+  /**
+   * Tabs take turns with both documents. A tab that saw only half of another tab's write, or that
+   * overwrote it, would mistake that for a restore.
+   */
+  #withLock<T>(mode: LockMode, task: () => Promise<T>): Promise<T> {
+    const { source, target, replicationId, signal } = this.#options;
+    const mayHang = isPlainRemote(source) || isPlainRemote(target);
+    const grace = { signal, graceMs: PLAIN_ROUTE_GRACE_MS, onExpiry: () => this.#abandon.abort() };
+    const run = () => (mayHang ? withGracePeriod(task(), grace) : task());
+    return this.#local ? this.#local.withLock(replicationId, mode, run) : run();
+  }
+
+  async #findSharedSeq(
+    sourceDoc: CheckpointDoc | undefined,
+    targetDoc: CheckpointDoc | undefined,
+  ): Promise<Seq | undefined> {
+    if (!this.#targetLog) return sourceDoc?.last_seq;
+    if (!targetDoc?.last_seq) return undefined;
+    if (!sourceDoc) {
+      // Either the source has lost its document, or it is read-only. A write shows which, but only
+      // once PouchDB has recreated a database that was deleted.
+      await this.#options.source.ensureExists();
+      await this.#writeSource({ last_seq: 0 });
+    }
+    if (!this.#writableSourceLog) return targetDoc.last_seq;
+    return sourceDoc && findSharedSeq(sourceDoc, targetDoc);
+  }
+
+  #writeFinalCheckpoint(): void {
+    const { replicationId, log } = this.#options;
+    if (!this.isWriting) return;
+    // Apps expect an idle replication to end at once. Its delayed checkpoint covers no transfer.
+    const isIdle = this.#hasCaughtUp && this.#scheduled?.dueAt !== 'now';
+    const ownWrite = this.flush().catch(log.ignoreFailureOf('Writing the final checkpoint'));
+    if (!isIdle) this.#delayEndUntil(ownWrite);
+    const allWrites = Promise.all([finalWrites.get(replicationId), ownWrite]).then(() => {
+      if (finalWrites.get(replicationId) === allWrites) finalWrites.delete(replicationId);
+    });
+    finalWrites.set(replicationId, allWrites);
+  }
+
+  /** Makes the last event of the replication wait, because later local writes are refused. */
+  #delayEndUntil(write: Promise<void>): void {
+    const { source, target } = this.#options;
+    for (const local of [source, target].filter(isLocal)) void local.pendingWrites.add(write);
+  }
+
+  #schedule(dueAt: ScheduledWrite['dueAt'], onWritten?: ScheduledWrite['onWritten']): void {
+    if (!this.#isEnabled) return;
+    this.#isPositionSaved = true;
+    if (this.#scheduled) {
+      this.#scheduled.dueAt = earlierOf(this.#scheduled.dueAt, dueAt);
+      this.#scheduled.onWritten = onWritten;
+      this.#rescheduled.notifyAll();
+      return;
+    }
+    const scheduled = { dueAt, onWritten, isAwaited: false };
+    this.#scheduled = scheduled;
+    const earlierWrites = Promise.all([
+      this.#pendingWrites,
+      finalWrites.get(this.#options.replicationId),
+    ]);
+    const writes = earlierWrites
+      .then(() => this.#writeWhenDue(scheduled))
+      .then(() => {
+        if (this.#pendingWrites === writes) this.#pendingWrites = undefined;
+      });
+    this.#pendingWrites = writes;
+    writes.catch(this.#options.onError);
+  }
+
+  async #writeWhenDue(scheduled: ScheduledWrite): Promise<void> {
+    const { signal } = this.#options;
+    while (scheduled.dueAt !== 'now' && scheduled.dueAt > performance.now()) {
+      await this.#rescheduled.wait(signal, scheduled.dueAt - performance.now());
+    }
+    const write = this.#withLock('exclusive', () => this.#write(scheduled));
+    if (!signal.aborted) this.#delayEndUntil(write);
+    await write;
+  }
+
+  async #write(scheduled: ScheduledWrite): Promise<void> {
+    const { restoreDetector, ownCheckpoint, getEchoes } = this.#options;
+    this.#scheduled = undefined;
+    this.#lastWriteAt = performance.now();
+    const position = this.#position;
+    const samples = [...this.#samples];
+    const echoCheck = getEchoes()?.takeCheck();
+    await this.#expireOutdatedReads();
+
+    // The target comes first, so that the source's document can only be ahead after a restore.
+    const isTargetWritten = await this.#writeTarget(position, samples, echoCheck, scheduled);
+    await echoCheck?.finish();
+    this.#samples.splice(0, samples.length);
+    if (!isTargetWritten) {
+      this.#isPositionSaved = false;
+      return;
+    }
+    await this.#writeSource(position);
+    throwIfAborted(this.#abandon.signal);
+    ownCheckpoint?.record(this.#sessionId, position.last_seq);
+    scheduled.onWritten?.(this.fingerprint);
+    for (const log of [this.#targetLog, this.#sourceLog]) {
+      if (log) await restoreDetector.resetIfReadsAreFresh(log);
+    }
+  }
+
+  /** If another tab has written the local document, it has written the server's too. */
+  async #expireOutdatedReads(): Promise<void> {
+    const logs = [this.#targetLog, this.#sourceLog];
+    const localLog = logs.find((log) => log && usesIndexedDb(log.database.pouch));
+    if (!(await localLog?.isReadOutdated())) return;
+    for (const log of logs) log?.expireRead();
+  }
+
+  /**
+   * Writes the target's document, checks the samples, and starts a small lookup of echoes.
+   *
+   * A replication resumes at the earlier of the two checkpoints. So if a local source keeps one, it
+   * is safe to check the samples alongside the write, which saves a round trip. Otherwise, they
+   * have to be checked first.
+   *
+   * @returns False if conflicts prevented the write.
+   */
+  async #writeTarget(
+    position: CheckpointPosition,
+    samples: Sample[][],
+    echoCheck: EchoCheck | undefined,
+    { isAwaited }: ScheduledWrite,
+  ): Promise<boolean> {
+    const targetLog = this.#targetLog;
+    if (!targetLog) return true;
+    const { restoreDetector, prepareQuorumCheck, signal } = this.#options;
+    const hasLocalCheckpoint = this.#writableSourceLog?.database.isRemote === false;
+    const checkSamples = restoreDetector.prepareSampleCheck(samples, signal);
+    const check = async (stored: CheckpointDoc | undefined) => {
+      await this.#checkWrite(targetLog, stored);
+      const checking = checkSamples();
+      // On the plain route, nothing would retry a write that a proxy rejects as parallel.
+      if (!hasLocalCheckpoint || isPlainRemote(targetLog.database)) await checking;
+      else echoCheck?.startIfSmall();
+    };
+    const checkQuorum = prepareQuorumCheck();
+    const isWritten = await targetLog.write(position, { check, competesWithUploads: !isAwaited });
+    await checkQuorum?.();
+    await checkSamples();
+    return isWritten;
+  }
+
+  async #writeSource(position: CheckpointPosition): Promise<void> {
+    const sourceLog = this.#writableSourceLog;
+    if (!sourceLog) return;
+    const check = (stored: CheckpointDoc | undefined) => this.#checkWrite(sourceLog, stored);
+    const confirmFeed = this.#options.feedGuard.prepareConfirmation();
+    try {
+      if (await sourceLog.write(position, { check })) {
+        confirmFeed();
+      } else {
+        this.#isPositionSaved = false;
+      }
+      this.#localSourceError = undefined;
+    } catch (error) {
+      this.#handleSourceError(error);
+    }
+  }
+
+  /** @throws `error`, unless the replication can continue without the source's checkpoint. */
+  #handleSourceError(error: unknown): void {
+    const { source, log } = this.#options;
+    const { status = 0 } = inspectError(error);
+    if (status >= 400 && status < 500) {
+      // As in PouchDB, a client error means that the user may not write to the source.
+      this.#isSourceReadOnly = !isThrottled(error);
+    } else if (source.isRemote || error instanceof RestartRequiredError) {
+      throw error;
+    } else {
+      // A full disk must not stop a push. A one-shot replication reports the error at its end.
+      this.#localSourceError = error;
+    }
+    log.warn("Writing the source's checkpoint failed; continuing with the target's", error);
+  }
+
+  /**
+   * @throws {RestartRequiredError} if the new checkpoint could cover changes that were not written.
+   */
+  async #checkWrite(log: CheckpointLog, stored: CheckpointDoc | undefined): Promise<void> {
+    const { restoreDetector, feedGuard, signal } = this.#options;
+    await restoreDetector.checkDocument(log, stored, signal);
+    // The app's `since` must not make later replications skip changes if this one never started.
+    if (this.#isOverwriting && signal.aborted) {
+      throw new RestartRequiredError('The replication ended before `since` was stored');
+    }
+    feedGuard.check();
+  }
+}
+
+function earlierOf(
+  a: ScheduledWrite['dueAt'],
+  b: ScheduledWrite['dueAt'],
+): ScheduledWrite['dueAt'] {
+  return a === 'now' || b === 'now' ? 'now' : Math.min(a, b);
+}
