@@ -2,8 +2,8 @@
 //
 // For a server, the engine plans the requests. If it is unavailable or gives up on any entry, the
 // whole list is requested at once, as by PouchDB.
-import { chooseRoute } from '../databases/open.js';
-import type { HttpDatabase } from '../databases/couch/couch-database.js';
+import { openDatabase } from '../databases/open.js';
+import type { CouchDatabase } from '../databases/couch/couch-database.js';
 import { isWrongPassword } from '../core/errors.js';
 import {
   groupConsecutive,
@@ -40,7 +40,7 @@ async function tryEngine(
 ): Promise<BulkGetResponse | undefined> {
   const stats = new StatsCollector();
   detectBuild(db.constructor);
-  const database = await chooseRoute(db, { stats, log: new Log() });
+  const database = await openDatabase(db, { stats, log: new Log() });
   try {
     const source = database.server;
     if (!source || !canUseEngine(source)) return undefined;
@@ -50,14 +50,14 @@ async function tryEngine(
   }
 }
 
-function canUseEngine(source: HttpDatabase): boolean {
+function canUseEngine(source: CouchDatabase): boolean {
   const { pouch } = source;
   if (pouch._closed || pouch._destroyed) return false;
   return !isWrapped(pouch, 'bulkGet');
 }
 
 async function request(
-  source: HttpDatabase,
+  source: CouchDatabase,
   query: BulkGetQuery,
   stats: StatsCollector,
 ): Promise<BulkGetResponse | undefined> {

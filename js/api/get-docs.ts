@@ -3,12 +3,12 @@
 // The engine downloads what it can. Every other revision is read with `bulkGet`, as by `getDocs` in
 // pouchdb-replication, so that the same rows decide about `ok`.
 import pMap from 'p-map';
-import { hasRevisionTrees, withRoute } from '../databases/open.js';
-import { PlainDownloader } from '../databases/pouch/pouch-downloader.js';
+import { hasRevisionTrees, withDatabase } from '../databases/open.js';
+import { PouchDownloader } from '../databases/pouch/pouch-downloader.js';
 import { MAX_CONCURRENT_TREE_READS, PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { RemotePouchDatabase } from '../databases/pouch/remote-pouch-database.js';
-import { PlannedDownloader } from '../databases/couch/documents/couch-downloader.js';
-import { HttpDatabase } from '../databases/couch/couch-database.js';
+import { CouchDownloader } from '../databases/couch/documents/couch-downloader.js';
+import { CouchDatabase } from '../databases/couch/couch-database.js';
 import type { FetcherContext } from '../databases/common/downloader.js';
 import { inspectError, revisionError } from '../core/errors.js';
 import { Log } from '../core/log.js';
@@ -54,8 +54,8 @@ export async function getDocs(
   const controller = createAbortController();
   const context = { target, pluginOptions: {}, stats, log, state, signal: controller.signal };
   try {
-    return await withRoute(sourceDb, { stats, log }, (source) =>
-      source instanceof HttpDatabase
+    return await withDatabase(sourceDb, { stats, log }, (source) =>
+      source instanceof CouchDatabase
         ? fetchPlanned(source, revisions, context)
         : fetchPlain(source, revisions, context),
     );
@@ -65,13 +65,13 @@ export async function getDocs(
 }
 
 async function fetchPlanned(
-  source: HttpDatabase,
+  source: CouchDatabase,
   revisions: RevisionRef[],
   context: CallContext,
 ): Promise<GetDocsResult> {
   const { state, signal, log } = context;
   source.assertOpen();
-  const downloader = new PlannedDownloader({ ...context, source }, { signal, readsLatest: true });
+  const downloader = new CouchDownloader({ ...context, source }, { signal, readsLatest: true });
   const job = downloader.enqueue(revisions);
   const docs: Doc[] = [];
   const undelivered: RevisionRef[] = [];
@@ -91,7 +91,7 @@ async function fetchPlanned(
 }
 
 /** Without `_bulk_get`, PouchDB also turns the failed request for a document into a row. */
-function mayBeErrorRow({ capabilities }: HttpDatabase, error: Error): boolean {
+function mayBeErrorRow({ capabilities }: CouchDatabase, error: Error): boolean {
   const { code } = inspectError(error);
   if (code === 'fast_sync_attachment') return false;
   return code === 'fast_sync_row' || !capabilities.hasServedBulkGet;
@@ -106,7 +106,7 @@ async function fetchPlain(
   const results = await readLatest(source, revisions);
   if (state.cancelled) throw cancelledError();
   const rows = results.flatMap((result) => result.docs);
-  const downloader = new PlainDownloader({ ...context, source }, { signal });
+  const downloader = new PouchDownloader({ ...context, source }, { signal });
   const { docs, undelivered } = await downloader.addAttachments(docsOf(rows));
   for (const entry of undelivered) if (entry.reason === 'failed') throw entry.error;
   const [compacted] = undelivered;

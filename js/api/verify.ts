@@ -1,6 +1,6 @@
 // Implements `verify()`, which finds the exact difference between a local and a remote database.
 // index.ts documents it.
-import { withRoute, type Database } from '../databases/open.js';
+import { withDatabase, type Database } from '../databases/open.js';
 import { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { hasWriteQuorum } from '../databases/common/write-quorum.js';
 import { Log } from '../core/log.js';
@@ -56,7 +56,7 @@ export async function verify(
       ),
     };
   };
-  return withRoute(remotePouch, openOptions, (database) =>
+  return withDatabase(remotePouch, openOptions, (database) =>
     rejectOnAbort(signal, () => compareBothWays(database)),
   );
 }

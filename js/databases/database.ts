@@ -1,4 +1,4 @@
-// The interface of a database. The defaults go through the app's PouchDB instance, and HttpDatabase
+// The interface of a database. The defaults go through the app's PouchDB instance, and CouchDatabase
 // overrides them with the plugin's own requests.
 import { RestartRequiredError } from '../core/errors.js';
 import type { OutageDetector } from '../http/outage-detector.js';

@@ -1,4 +1,4 @@
-// Chooses the route of a PouchDB instance: HttpDatabase is the planned one, and PouchDatabase the
+// Chooses the route of a PouchDB instance: CouchDatabase is the planned one, and PouchDatabase the
 // plain one.
 import { loadEngine } from '../engine/load-engine.js';
 import { messageOf } from '../core/errors.js';
@@ -7,13 +7,13 @@ import { getHttpOrigin } from '../pouchdb-internals/builtin-code.js';
 import type { PouchInstance } from '../pouchdb-internals/members.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../core/stats.js';
-import { findBypassedCode, HttpDatabase } from './couch/couch-database.js';
+import { findBypassedCode, CouchDatabase } from './couch/couch-database.js';
 import { PouchDatabase } from './pouch/pouch-database.js';
 import { resolveEndpoint } from './common/private-adapter.js';
 import { RemotePouchDatabase } from './pouch/remote-pouch-database.js';
 
 /** Either implementation of the interface in database.ts. */
-export type Database = HttpDatabase | PouchDatabase;
+export type Database = CouchDatabase | PouchDatabase;
 
 export interface OpenOptions {
   /** Counts the requests to a remote database. */
@@ -23,7 +23,7 @@ export interface OpenOptions {
 }
 
 /** Waits for the engine, but sends no request. Close the result when it is no longer needed. */
-export async function chooseRoute(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
+export async function openDatabase(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
   const { stats, log, pluginOptions = {} } = options;
   if (!pouch._remote) return new PouchDatabase(pouch, log);
   const origin = getHttpOrigin(pouch);
@@ -33,22 +33,22 @@ export async function chooseRoute(pouch: PouchInstance, options: OpenOptions): P
   const reason =
     findBypassedCode(pouch) ?? (await loadEngine(log).then(() => undefined, messageOf));
   if (reason !== undefined) return new RemotePouchDatabase(pouch, log, reason);
-  return new HttpDatabase({ pouch, origin, endpoint, pluginOptions, stats, log });
+  return new CouchDatabase({ pouch, origin, endpoint, pluginOptions, stats, log });
 }
 
 /** Returns the database, or its plain route if the planned one can no longer be used. */
-export function usableRouteOf(database: Database): Database {
+export function usableDatabaseOf(database: Database): Database {
   const { pouch, log, whyUnusable: reason } = database;
   return reason ? new RemotePouchDatabase(pouch, log, reason) : database;
 }
 
 /** Runs a task with a database, and once more if it fails because the planned route has ended. */
-export async function withRoute<T>(
+export async function withDatabase<T>(
   pouch: PouchInstance,
   options: OpenOptions,
   task: (database: Database) => Promise<T>,
 ): Promise<T> {
-  const database = await chooseRoute(pouch, options);
+  const database = await openDatabase(pouch, options);
   try {
     return await task(database);
   } catch (error) {
@@ -56,7 +56,7 @@ export async function withRoute<T>(
   } finally {
     database.close();
   }
-  return task(usableRouteOf(database));
+  return task(usableDatabaseOf(database));
 }
 
 /** Whether the database is a server on the plain route. */

@@ -66,9 +66,9 @@ export interface PipelineOptions {
   feedDeferral?: FeedDeferral;
   /** Is called as soon as the source has named a position, even if its page has to wait. */
   onPosition?: (seq: Seq) => void;
-  /** See `HttpReaderOptions`. */
+  /** See `CouchReaderOptions`. */
   onReconnect?: (interruption: Interruption) => void;
-  /** See `HttpReaderOptions`. It fails with the feed. */
+  /** See `CouchReaderOptions`. It fails with the feed. */
   login?: FeedLogin;
   /** Is called for each batch once its downloads, if it has any, are queued. */
   onPrefetch?: () => void;

@@ -3,7 +3,7 @@
 //
 // These documents do not advance the checkpoint. If anything fails here, they arrive with the
 // others.
-import type { HttpDatabase } from '../databases/couch/couch-database.js';
+import type { CouchDatabase } from '../databases/couch/couch-database.js';
 import { createDownloader } from '../databases/common/create-downloader.js';
 import type { Downloader } from '../databases/common/downloader.js';
 import { badShapeError } from '../core/errors.js';
@@ -38,7 +38,7 @@ export interface PullObserver {
 }
 
 export interface PriorityDocsParams {
-  context: TransferContext & { source: HttpDatabase };
+  context: TransferContext & { source: CouchDatabase };
   stages: Stages;
   first: First;
   observer: PullObserver | undefined;

@@ -7,7 +7,7 @@
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
 import type { Interruption } from '../databases/couch/feed/couch-changes-reader.js';
-import type { HttpDatabase } from '../databases/couch/couch-database.js';
+import type { CouchDatabase } from '../databases/couch/couch-database.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { loadCachedServer, type CachedServer } from '../databases/pouch/server-cache.js';
 import { hasStatus, isLockout, RestartRequiredError } from '../core/errors.js';
@@ -369,7 +369,7 @@ export class AttemptStartup {
   }
 
   /** Starts the speculative pipeline. If its first request fails, PouchDB's login follows. */
-  async #logInWithFeed(source: HttpDatabase, start: Guess): Promise<void> {
+  async #logInWithFeed(source: CouchDatabase, start: Guess): Promise<void> {
     const { signal } = this.#options;
     const login = new FeedLogin(signal);
     const running = this.#startPipeline(start, login);
@@ -564,7 +564,7 @@ export class AttemptStartup {
 
   /** Implements the `first` option, and returns the revisions that are stored. */
   async #replicatePriorityDocs(
-    source: HttpDatabase,
+    source: CouchDatabase,
     first: First,
     observer: UploadObserver | undefined,
   ): Promise<RevisionSet> {

@@ -12,7 +12,7 @@ const PLAIN_EVENTS = ['active', 'paused', 'denied', 'checkpoint'];
 
 const warnedSources = new WeakSet<object>();
 
-export interface HandOverOptions {
+export interface BuiltinFallbackOptions {
   direction: Direction;
   /** What the plugin has replicated. It is added to the built-in replicator's results. */
   counters: Counters;
@@ -21,7 +21,7 @@ export interface HandOverOptions {
 }
 
 /** Resolves when the built-in replicator has started. It then ends the replication. */
-export async function handOver(options: HandOverOptions): Promise<void> {
+export async function fallBackToBuiltin(options: BuiltinFallbackOptions): Promise<void> {
   const { direction, counters, checkpointWritten } = options;
   const { replication, context, hooks } = direction;
   warnOnce(direction);

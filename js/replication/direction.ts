@@ -26,7 +26,7 @@ import { RestoreDetector } from './checkpoints/restore-detector.js';
 /** Connects a direction with the other direction of a `sync`, and with the status. */
 export interface DirectionHooks {
   /** Returns the source and the target for the next attempt. */
-  chooseRoutes(): [Database, Database];
+  chooseDatabases(): [Database, Database];
   /** Returns the ID of the checkpoint documents, given the results of the databases' `id()`. */
   computeReplicationId(sourceId: string, targetId: string): Promise<string>;
   /** Resolves when this direction may send its first requests. */
@@ -70,7 +70,7 @@ export interface DirectionOptions {
 }
 
 /** The parts that depend on the routes of the two databases. */
-interface Route {
+interface DatabaseParts {
   context: TransferContext;
   stages: Stages;
   restoreDetector: RestoreDetector;
@@ -86,7 +86,7 @@ export class Direction {
   /** `undefined` unless the replication has a filter. */
   readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
-  #route: Route;
+  #parts: DatabaseParts;
   #hasBuiltinLimits = false;
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
@@ -110,30 +110,30 @@ export class Direction {
     this.feedDeferral = feedDeferral;
     this.pushProgress = pushProgress;
     this.hooks = hooks;
-    this.#route = this.#createRoute(context);
+    this.#parts = this.#createParts(context);
     this.ownCheckpoint = options.filter ? new OwnCheckpoint() : undefined;
     this.activeTask = new ActiveTask(source, isLive(options));
     this.#unsavedSince = options.since;
   }
 
   get context(): TransferContext {
-    return this.#route.context;
+    return this.#parts.context;
   }
 
   get stages(): Stages {
-    return this.#route.stages;
+    return this.#parts.stages;
   }
 
   get restoreDetector(): RestoreDetector {
-    return this.#route.restoreDetector;
+    return this.#parts.restoreDetector;
   }
 
   /** Call this before each attempt. */
-  chooseRoute(): void {
-    const [source, target] = this.hooks.chooseRoutes();
+  chooseDatabases(): void {
+    const [source, target] = this.hooks.chooseDatabases();
     const hasChanged = source !== this.context.source || target !== this.context.target;
     const context = { ...this.context, source, target, hasBuiltinLimits: this.#hasBuiltinLimits };
-    this.#route = hasChanged ? this.#createRoute(context) : { ...this.#route, context };
+    this.#parts = hasChanged ? this.#createParts(context) : { ...this.#parts, context };
   }
 
   /** Makes all further attempts send no larger or more parallel requests than PouchDB. */
@@ -141,7 +141,7 @@ export class Direction {
     this.#hasBuiltinLimits = true;
   }
 
-  #createRoute(context: TransferContext): Route {
+  #createParts(context: TransferContext): DatabaseParts {
     const { source, target, options, stats } = context;
     const plainRemote = [source, target].find(isPlainRemote);
     if (plainRemote) stats.recordEngineFallback(plainRemote.reason);

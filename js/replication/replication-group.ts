@@ -1,7 +1,7 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, the knowledge about the server, and the status.
 import { FeedDeferral } from '../databases/pouch/feed-deferral.js';
-import { chooseRoute, isLocal, usableRouteOf, type Database } from '../databases/open.js';
+import { openDatabase, isLocal, usableDatabaseOf, type Database } from '../databases/open.js';
 import { Log } from '../core/log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';
@@ -61,10 +61,10 @@ export async function startReplication(params: StartParams): Promise<void> {
   detectBuild(PouchDB);
   const log = new Log(pluginOptions.logger).child(redactedUrl(target._remote ? target : source));
   const options = { stats, log, pluginOptions };
-  const openingFirst = chooseRoute(source, options);
+  const openingFirst = openDatabase(source, options);
   const [first, second] = await Promise.all([
     openingFirst,
-    target === source ? openingFirst : chooseRoute(target, options),
+    target === source ? openingFirst : openDatabase(target, options),
   ]);
   for (const pouch of [source, target]) warnIfOpenedUnseen(pouch, log);
   new ReplicationGroup(params, [first, second], log).start();
@@ -89,7 +89,7 @@ class ReplicationGroup {
   /** The source and target of the first direction, as they were opened. */
   readonly #databases: [Database, Database];
   /** The same two, on the routes that the next attempt takes. */
-  #routes: [Database, Database];
+  #usableDatabases: [Database, Database];
   readonly #log: Log;
   readonly #remoteState: RemoteState | undefined;
   /** The direction that uploads to a server, if there is one. */
@@ -109,7 +109,7 @@ class ReplicationGroup {
     const push = directions.find(({ target }) => target._remote);
     this.#params = params;
     this.#databases = databases;
-    this.#routes = databases;
+    this.#usableDatabases = databases;
     this.#log = log;
     this.#remoteState = RemoteState.between(...databases);
     this.#push = push;
@@ -187,19 +187,19 @@ class ReplicationGroup {
   }
 
   /** Returns the source and the target. If a route changes, the other direction restarts too. */
-  #chooseRoutes(direction: DirectionParams): [Database, Database] {
-    const unusable = this.#routes.filter(({ whyUnusable }) => whyUnusable);
+  #chooseDatabases(direction: DirectionParams): [Database, Database] {
+    const unusable = this.#usableDatabases.filter(({ whyUnusable }) => whyUnusable);
     if (unusable.length > 0) {
-      const [first, second] = this.#routes;
-      this.#routes = [usableRouteOf(first), usableRouteOf(second)];
-      const remote = this.#routes.find(({ isRemote }) => isRemote);
+      const [first, second] = this.#usableDatabases;
+      this.#usableDatabases = [usableDatabaseOf(first), usableDatabaseOf(second)];
+      const remote = this.#usableDatabases.find(({ isRemote }) => isRemote);
       if (this.#remoteState && remote) this.#remoteState.remote = remote;
       // No further request would end an outage of the old route.
       for (const { outages } of unusable) outages?.setListener(() => {});
       this.#status.setOutage(undefined);
       this.#restartOthers(direction, 'the route has changed');
     }
-    const [first, second] = this.#routes;
+    const [first, second] = this.#usableDatabases;
     return direction.source === first.pouch ? [first, second] : [second, first];
   }
 
@@ -210,7 +210,7 @@ class ReplicationGroup {
   }
 
   #startDirection(direction: DirectionParams, hooks: DirectionHooks): void {
-    const [source, target] = this.#chooseRoutes(direction);
+    const [source, target] = this.#chooseDatabases(direction);
     const context = {
       source,
       target,
@@ -241,7 +241,7 @@ class ReplicationGroup {
     const { PouchDB, builtinReplicate } = this.#params;
     const { source, target, options } = direction;
     return {
-      chooseRoutes: () => this.#chooseRoutes(direction),
+      chooseDatabases: () => this.#chooseDatabases(direction),
       computeReplicationId: (sourceId, targetId) =>
         computeReplicationId({ PouchDB, builtinReplicate, sourceId, targetId, options }),
       waitForTurn: () => turn,
@@ -256,7 +256,7 @@ class ReplicationGroup {
       },
       onDocumentError: (error) => this.#status.setDocumentError(direction, error),
       startBuiltinReplicator: (builtinOptions) => {
-        this.#status.onHandedOver(direction);
+        this.#status.onBuiltinFallback(direction);
         return builtinReplicate.call(PouchDB, source, target, builtinOptions);
       },
       beforeComplete: async (signal) => {

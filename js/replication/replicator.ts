@@ -29,7 +29,7 @@ import { AttemptStartup } from './attempt-startup.js';
 import type { Attempt } from './attempt.js';
 import { nextAttemptDelay } from './backoff.js';
 import { Direction, type DirectionOptions } from './direction.js';
-import { handOver } from './builtin-fallback.js';
+import { fallBackToBuiltin } from './builtin-fallback.js';
 import { RollbackError } from './checkpoints/restore-detector.js';
 import {
   createMachine,
@@ -57,7 +57,7 @@ const MAX_CONSECUTIVE_RESTARTS = 6;
 const INITIAL_RESTART_DELAY_MS = 100;
 
 /** The effects whose result is the next input of the state machine. */
-type AsyncEffect = Exclude<Effect, { type: 'emit' | 'handOver' | 'complete' | 'fail' }>;
+type AsyncEffect = Exclude<Effect, { type: 'emit' | 'fallBackToBuiltin' | 'complete' | 'fail' }>;
 
 export class Replicator {
   readonly #direction: Direction;
@@ -159,7 +159,7 @@ export class Replicator {
 
   #runEffect(effect: Effect, attempt: number): void {
     if (effect.type === 'emit') this.#emit(effect.event);
-    else if (effect.type === 'handOver') void this.#handOver(effect.counters);
+    else if (effect.type === 'fallBackToBuiltin') void this.#fallBackToBuiltin(effect.counters);
     else if (effect.type === 'complete') this.#complete(effect.result);
     else if (effect.type === 'fail') void this.#fail(effect.failure);
     else void this.#runAndDispatch(effect, attempt);
@@ -188,7 +188,7 @@ export class Replicator {
       initialMs: INITIAL_RESTART_DELAY_MS,
     });
     if (delayMs > 0) await sleep(delayMs, signal);
-    if (!signal.aborted) this.#direction.chooseRoute();
+    if (!signal.aborted) this.#direction.chooseDatabases();
     if (this.#direction.context.hasBuiltinLimits) await this.#waitForEarlierRequests(signal);
     this.#startTime = new Date().toISOString();
     stats.progress.startAttempt();
@@ -424,9 +424,9 @@ export class Replicator {
     if (!replication.cancelled) replication.state = publicState;
   }
 
-  #handOver(counters: Counters): Promise<void> {
+  #fallBackToBuiltin(counters: Counters): Promise<void> {
     const checkpointWritten = this.#startup?.waitForFinalCheckpoint();
-    return handOver({ direction: this.#direction, counters, checkpointWritten });
+    return fallBackToBuiltin({ direction: this.#direction, counters, checkpointWritten });
   }
 
   #complete(result: ReplicationResult): void {

@@ -10,7 +10,7 @@
 // |               | page at the end     | finishBatch                            | checkpointing       |
 // |               | idle                | emit `paused`                          | reading             |
 // |               | transferring        | emit `active`                          | reading             |
-// |               | eventsWithheld      | handOver                               | ended               |
+// |               | eventsWithheld      | fallBackToBuiltin                      | ended               |
 // | diffing       | diffed              | fetch, if anything is missing          | fetching, emitting  |
 // | fetching      | fetched             | write, if there are documents          | writing, emitting   |
 // | writing       | written             | emit `denied` and `change`             | emitting            |
@@ -90,7 +90,7 @@ export type Effect =
   | { type: 'backOff' }
   | { type: 'emit'; event: ReplicationEvent }
   /** The built-in replicator continues the replication. */
-  | { type: 'handOver'; counters: Counters }
+  | { type: 'fallBackToBuiltin'; counters: Counters }
   | { type: 'complete'; result: ReplicationResult }
   | { type: 'fail'; failure: Failure };
 
@@ -198,7 +198,7 @@ function onProgress(state: MachineState, input: Input): Transition | undefined {
     case 'reading':
       if (input.type === 'idle') return onIdle(state, input.error);
       if (input.type === 'transferring') return onTransferring(state);
-      if (input.type === 'eventsWithheld') return handOver(state);
+      if (input.type === 'eventsWithheld') return fallBackToBuiltin(state);
       return input.type === 'page' ? onPage(state, input) : undefined;
     case 'diffing':
       return input.type === 'diffed' ? onDiffed(state, phase.batch, input) : undefined;
@@ -413,8 +413,11 @@ function finishBatch(state: MachineState, batch: BatchState): Transition {
   ];
 }
 
-function handOver(state: MachineState): Transition {
-  return [{ ...state, phase: { name: 'ended' } }, [{ type: 'handOver', counters: state.counters }]];
+function fallBackToBuiltin(state: MachineState): Transition {
+  return [
+    { ...state, phase: { name: 'ended' } },
+    [{ type: 'fallBackToBuiltin', counters: state.counters }],
+  ];
 }
 
 function complete(state: MachineState, status: 'complete' | 'cancelled'): Transition {

@@ -63,7 +63,7 @@ interface DirectionStatus {
   readonly stats: StatsCollector;
   readonly isPush: boolean;
   /** The built-in replicator has taken over, so the progress is unknown. */
-  isHandedOver?: boolean;
+  usesBuiltin?: boolean;
 }
 
 export class StatusTracker {
@@ -203,10 +203,10 @@ export class StatusTracker {
   }
 
   /** Call this when the built-in replicator takes over, which records no progress and no uploads. */
-  onHandedOver(tracked: TrackedDirection): void {
+  onBuiltinFallback(tracked: TrackedDirection): void {
     const direction = this.#statusOf(tracked);
     if (!direction) return;
-    direction.isHandedOver = true;
+    direction.usesBuiltin = true;
     if (direction.isPush) {
       this.#counter?.stop();
       this.#counter = undefined;
@@ -374,8 +374,8 @@ export class StatusTracker {
   }
 
   #measureProgress(): Progress {
-    const estimates = this.#directions.map(({ stats, isHandedOver }) =>
-      isHandedOver ? undefined : stats.progress.estimate(),
+    const estimates = this.#directions.map(({ stats, usesBuiltin }) =>
+      usesBuiltin ? undefined : stats.progress.estimate(),
     );
     const own = combineEstimates(estimates, this.#resumedDone, this.#progress);
     return own.totalChanges === null && this.#otherTab ? this.#otherTab : own;

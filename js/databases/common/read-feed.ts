@@ -17,7 +17,7 @@ const BUILTIN_BATCH_MS = 2_000;
 
 /**
  * Returns how long to wait for an event, in milliseconds. PouchDB's replicator would still accept it
- * while it writes the preceding batches. After a hand-over, those are written already.
+ * while it writes the preceding batches. After a fallback to it, those are written already.
  *
  * @param earlierRows - The number of rows that the reader has returned so far.
  * @param batchSize - The app's `batch_size`, if it has set one.

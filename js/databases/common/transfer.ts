@@ -46,7 +46,7 @@ export interface JsonRequest extends Pick<
   body?: RequestBody;
 }
 
-/** The members of `HttpDatabase` with which the planner's jobs send their requests. */
+/** The members of `CouchDatabase` with which the planner's jobs send their requests. */
 export interface Server {
   readonly pouch: PouchInstance;
   readonly stallTimeoutMs: number;

@@ -112,7 +112,7 @@ export function findBypassedCode(pouch: PouchInstance): string | undefined {
   return undefined;
 }
 
-export interface HttpDatabaseOptions {
+export interface CouchDatabaseOptions {
   pouch: PouchInstance;
   origin: HttpOrigin;
   endpoint: Endpoint;
@@ -121,7 +121,7 @@ export interface HttpDatabaseOptions {
   log: Log;
 }
 
-export class HttpDatabase extends BaseDatabase {
+export class CouchDatabase extends BaseDatabase {
   readonly isRemote = true;
   /** The URL of the database, with a trailing slash and without credentials. */
   readonly baseUrl: string;
@@ -160,7 +160,7 @@ export class HttpDatabase extends BaseDatabase {
   #id: Promise<string> | undefined;
   #cachedId: string | undefined;
 
-  constructor({ pouch, origin, endpoint, pluginOptions, stats, log }: HttpDatabaseOptions) {
+  constructor({ pouch, origin, endpoint, pluginOptions, stats, log }: CouchDatabaseOptions) {
     super(pouch, log);
     this.baseUrl = endpoint.baseUrl;
     this.#headers = Array.from(endpoint.headers).filter(
@@ -253,7 +253,7 @@ export class HttpDatabase extends BaseDatabase {
 
   // The app's instance
 
-  get server(): HttpDatabase {
+  get server(): CouchDatabase {
     return this;
   }
 

@@ -65,7 +65,7 @@ export class PlannedRequest<Item = unknown> {
     return { callNativeFetch: this.#parts.fetch };
   }
 
-  /** Like `HttpDatabase.requestJson`, with the planner's timeout. */
+  /** Like `CouchDatabase.requestJson`, with the planner's timeout. */
   requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>> {
     const settings = { timeoutMs: this.plan.timeoutMs, ...this.announce(path, request.method) };
     return this.#parts.server.requestJson(path, { ...settings, ...request });

@@ -41,7 +41,7 @@ interface Group {
   isComplete?: boolean;
 }
 
-export class PlainFetchJob implements FetchJob {
+export class PouchFetchJob implements FetchJob {
   readonly #options: FetchJobOptions;
   readonly #maxBufferBytes: number;
   readonly #revisions: readonly RevisionRef[];

@@ -28,13 +28,13 @@ import type {
   Refresh,
   Undelivered,
 } from '../common/downloader.js';
-import { PlainFetchJob } from './fetch-job.js';
+import { PouchFetchJob } from './fetch-job.js';
 import { RevisionQueue } from './revision-queue.js';
 
-type PlainContext = FetcherContext & { source: PouchDatabase };
+type PouchContext = FetcherContext & { source: PouchDatabase };
 
-export class PlainDownloader implements Downloader {
-  readonly #context: PlainContext;
+export class PouchDownloader implements Downloader {
+  readonly #context: PouchContext;
   readonly #signal: AbortSignal;
   readonly #queue: RevisionQueue;
   /** PouchDB requests all attachments of a batch at once. */
@@ -42,7 +42,7 @@ export class PlainDownloader implements Downloader {
   readonly #limitAttachments: LimitFunction;
   #isTargetEmpty: boolean;
 
-  constructor(context: PlainContext, { isTargetEmpty = false, signal }: DownloaderOptions) {
+  constructor(context: PouchContext, { isTargetEmpty = false, signal }: DownloaderOptions) {
     const { source, pluginOptions } = context;
     const defaultConcurrency = source.isRemote ? Infinity : DEFAULT_CONCURRENCY;
     this.#context = context;
@@ -55,7 +55,7 @@ export class PlainDownloader implements Downloader {
   enqueue(revisions: readonly RevisionRef[], refresh?: Refresh): FetchJob {
     throwIfAborted(this.#signal);
     this.#queue.enqueue(revisions);
-    return new PlainFetchJob(revisions, {
+    return new PouchFetchJob(revisions, {
       context: this.#context,
       fetchNext: (maxCount, waitForAll) => this.#queue.take(maxCount, waitForAll),
       complete: (docs) => this.addAttachments(docs),

@@ -1,9 +1,9 @@
-// Tests how `HttpDatabase` handles rejected writes, rate limits and queued requests.
+// Tests how `CouchDatabase` handles rejected writes, rate limits and queued requests.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { chooseRoute } from '../../../js/databases/open.js';
+import { openDatabase } from '../../../js/databases/open.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/core/log.js';
@@ -13,7 +13,7 @@ import { loadFreshPouchDB } from '../../support/pouchdb.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @import { HttpDatabase } from '../../../js/databases/couch/couch-database.js' */
+/** @import { CouchDatabase } from '../../../js/databases/couch/couch-database.js' */
 /** @import { JsonRequest } from '../../../js/databases/common/transfer.js' */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
@@ -31,7 +31,7 @@ async function openRemote(t, url, stallTimeoutMs) {
     log: new Log(),
     pluginOptions: { stallTimeout: stallTimeoutMs },
   };
-  const remote = /** @type {HttpDatabase} */ (await chooseRoute(new PouchDB(url), options));
+  const remote = /** @type {CouchDatabase} */ (await openDatabase(new PouchDB(url), options));
   t.after(() => remote.close());
   return remote;
 }

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import http from 'node:http';
 import { test } from 'node:test';
-import { chooseRoute } from '../../../js/databases/open.js';
+import { openDatabase } from '../../../js/databases/open.js';
 import { StreamedRequest } from '../../../js/databases/couch/streamed-request.js';
 import { Job } from '../../../js/databases/couch/job.js';
 import { createDeferred } from '../../../js/util/async.js';
@@ -17,7 +17,7 @@ import { setupServer } from '../../support/fixtures.mjs';
 import { loadFreshPouchDB } from '../../support/pouchdb.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @import { HttpDatabase } from '../../../js/databases/couch/couch-database.js' */
+/** @import { CouchDatabase } from '../../../js/databases/couch/couch-database.js' */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const STALLED = { code: 'fast_sync_stalled' };
@@ -31,10 +31,10 @@ async function setup(t) {
   t.after(() => proxy.stop());
   const open = async () => {
     const options = { stats: new StatsCollector(), log: new Log() };
-    const remote = await chooseRoute(new PouchDB(proxy.url), options);
+    const remote = await openDatabase(new PouchDB(proxy.url), options);
     t.after(() => remote.close());
     await remote.info();
-    return /** @type {HttpDatabase} */ (remote);
+    return /** @type {CouchDatabase} */ (remote);
   };
   return { couch, proxy, remote: await open(), other: await open() };
 }

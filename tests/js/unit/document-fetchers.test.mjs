@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { chooseRoute } from '../../../js/databases/open.js';
-import { PlannedDownloader } from '../../../js/databases/couch/documents/couch-downloader.js';
+import { openDatabase } from '../../../js/databases/open.js';
+import { CouchDownloader } from '../../../js/databases/couch/documents/couch-downloader.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/core/log.js';
@@ -16,14 +16,14 @@ import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @import { HttpDatabase } from '../../../js/databases/couch/couch-database.js' */
+/** @import { CouchDatabase } from '../../../js/databases/couch/couch-database.js' */
 /** @import { FetcherContext, FetchResult } from '../../../js/databases/common/downloader.js' */
 /** @import { Doc, RevisionRef } from '../../../js/protocol/types.js' */
 /** @import { Options } from '../../../js/public-types.js' */
 /** @import { Database } from '../../support/fake-couchdb/database.mjs' */
 /** @import { FakeCouchDBOptions } from '../../support/fake-couchdb/index.mjs' */
 
-/** @typedef {FetcherContext & { source: HttpDatabase, signal: AbortSignal }} FetcherOptions */
+/** @typedef {FetcherContext & { source: CouchDatabase, signal: AbortSignal }} FetcherOptions */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const TEST_OPTIONS = { timeout: 60_000 };
@@ -45,8 +45,8 @@ async function setupDatabases(t, { pluginOptions = {}, user, ...serverOptions } 
   const log = new Log();
   const openOptions = { stats, log, pluginOptions };
   const remote = new PouchDB(couch.dbUrl('db', { user }));
-  const source = /** @type {HttpDatabase} */ (await chooseRoute(remote, openOptions));
-  const target = await chooseRoute(db, openOptions);
+  const source = /** @type {CouchDatabase} */ (await openDatabase(remote, openOptions));
+  const target = await openDatabase(db, openOptions);
   const controller = new AbortController();
   t.after(() => {
     controller.abort();
@@ -62,7 +62,7 @@ async function setupDatabases(t, { pluginOptions = {}, user, ...serverOptions } 
  * @param {RevisionRef[]} revisions
  */
 function startJob(options, revisions) {
-  return new PlannedDownloader(options, { signal: options.signal }).enqueue(revisions);
+  return new CouchDownloader(options, { signal: options.signal }).enqueue(revisions);
 }
 
 /**

@@ -2,7 +2,7 @@
 // planner prefetches across batches, and one buffer covers documents and attachments.
 import pMap from 'p-map';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
-import type { HttpDatabase } from '../couch-database.js';
+import type { CouchDatabase } from '../couch-database.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import { canGunzip } from '../../../platform/gzip.js';
@@ -30,10 +30,10 @@ import { findSharingDocs } from '../attachments/shared-downloads.js';
 /** Documents that are looked up in the target at once. */
 const MAX_CONCURRENT_LOOKUPS = 20;
 
-type Context = FetcherContext & { source: HttpDatabase };
+type Context = FetcherContext & { source: CouchDatabase };
 type Request = PlannedRequest<RevisionDownload>;
 
-export class PlannedDownloader implements Downloader {
+export class CouchDownloader implements Downloader {
   readonly #context: Context;
   readonly #options: DownloaderOptions;
   #isTargetEmpty: boolean;

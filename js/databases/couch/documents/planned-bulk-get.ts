@@ -3,7 +3,7 @@
 // The planner decides the size, concurrency and retries of the requests, and restores their order.
 // Unlike in a replication, the caller's options fix the query, and the server's results are
 // returned as they are, including those for missing revisions.
-import type { HttpDatabase } from '../couch-database.js';
+import type { CouchDatabase } from '../couch-database.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import { badShapeError } from '../../../core/errors.js';
@@ -47,7 +47,7 @@ export function groupConsecutive(entries: readonly BulkGetEntry[]): BulkGetEntry
 
 /** @throws unless `_bulk_get` delivers a result for every entry. */
 export async function plannedBulkGet(
-  source: HttpDatabase,
+  source: CouchDatabase,
   query: BulkGetQuery,
   stats: StatsCollector,
 ): Promise<BulkGetResponse> {
@@ -75,7 +75,7 @@ export async function plannedBulkGet(
  * @throws if the request fails.
  */
 export async function unsplitBulkGet(
-  source: HttpDatabase,
+  source: CouchDatabase,
   query: BulkGetQuery,
 ): Promise<BulkGetResponse | undefined> {
   const body = JSON.stringify({ docs: query.docs });

@@ -8,7 +8,7 @@
 // A long poll can die without being closed, for example if a phone changes networks. The reader
 // therefore asks for heartbeats. If they stop, or a long poll fails in any other way, it sends a
 // normal request, which the server responds to at once. The feed only fails if that fails too.
-import type { HttpDatabase } from '../couch-database.js';
+import type { CouchDatabase } from '../couch-database.js';
 import { badShapeError, hasStatus, type RequestContext } from '../../../core/errors.js';
 import { ReadSizer } from '../../common/read-sizer.js';
 import { CutoffError, parseJsonResponse, streamText } from '../../../http/body.js';
@@ -110,7 +110,7 @@ const bufferingOrigins = new Set<string>();
  * The factor by which the timeout of a page is extended for each source. It outlives the attempt. A
  * `fetch` or proxy that buffers responses shows no progress until a page is complete.
  */
-const timeoutFactors = new WeakMap<HttpDatabase, number>();
+const timeoutFactors = new WeakMap<CouchDatabase, number>();
 
 /** A large page may be this many times larger than the target for a page with documents. */
 const LARGE_PAGE_FACTOR = 2;
@@ -134,8 +134,8 @@ export interface Interruption {
   wasOutage: boolean;
 }
 
-export interface HttpReaderOptions extends Omit<ReaderOptions, 'filter' | 'onLateRow'> {
-  source: HttpDatabase;
+export interface CouchReaderOptions extends Omit<ReaderOptions, 'filter' | 'onLateRow'> {
+  source: CouchDatabase;
   /** The target size of a page whose rows include documents. It also limits large pages. */
   targetPageBytes: number;
   /** Deliver the first rows of a backlog early, at the cost of an extra batch. */
@@ -148,8 +148,8 @@ export interface HttpReaderOptions extends Omit<ReaderOptions, 'filter' | 'onLat
   log: Log;
 }
 
-export class HttpChangesReader implements ChangesReader {
-  readonly #options: HttpReaderOptions;
+export class CouchChangesReader implements ChangesReader {
+  readonly #options: CouchReaderOptions;
   readonly #context: RequestContext;
   readonly #origin: string;
   readonly #buffer: ChangeBuffer;
@@ -190,7 +190,7 @@ export class HttpChangesReader implements ChangesReader {
    */
   #scannedSeq: Seq | undefined;
 
-  constructor(options: HttpReaderOptions) {
+  constructor(options: CouchReaderOptions) {
     const { source, changesOptions, since, batchSize, signal } = options;
     const { heartbeat = DEFAULT_HEARTBEAT_MS } = changesOptions;
     this.#options = options;

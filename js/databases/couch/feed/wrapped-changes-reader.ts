@@ -1,7 +1,7 @@
 // Runs the plugin's own reader of a server's feed below the wrappers of `db.changes`, such as those
 // of transform-pouch. That keeps its retries and timeouts. If a wrapper asks for other changes than
 // that reader delivers, the feed has to be read with `db.changes()` instead.
-import type { HttpDatabase } from '../couch-database.js';
+import type { CouchDatabase } from '../couch-database.js';
 import { RestartRequiredError } from '../../../core/errors.js';
 import {
   getEventEmitterClass,
@@ -16,7 +16,7 @@ import { lateEventWaitMs, readFeed } from '../../common/read-feed.js';
 import type { FeedPage, ChangesReader, ReaderOptions } from '../../common/changes-reader.js';
 
 export interface WrappedReaderOptions extends ReaderOptions {
-  source: HttpDatabase;
+  source: CouchDatabase;
   /** Reads the feed with these `changesOptions`, and starts at `since`. */
   reader: ChangesReader;
 }
