@@ -7,7 +7,11 @@ import { basename, join, resolve } from 'node:path';
 import { SLOW_FILES } from '../tests/slow-files.mjs';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
-import { CouchDBUnavailableError, installCouchDB, startCouchDB } from './lib/couchdb.mjs';
+import {
+  CouchDBUnavailableError,
+  installCouchDB,
+  startCouchDB,
+} from '../tools/servers/couchdb.mjs';
 import { writeFileIfChanged } from './lib/files.mjs';
 import { CliError, printBold, root, runScript } from './lib/run.mjs';
 import { ensureRust } from './lib/setup.mjs';

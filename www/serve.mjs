@@ -11,7 +11,7 @@ import process from 'node:process';
 import { json } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { startLinkProcess } from '../tools/demo/link-process.mjs';
+import { startLinkProcess } from '../tools/servers/link-process.mjs';
 import { RTT_MS, startSampleServer } from '../tools/demo/samples.mjs';
 import { runVariants } from '../tools/shared/variants.js';
 
@@ -29,7 +29,7 @@ const CONTENT_TYPES = {
 
 /**
  * @typedef {import('../tools/shared/variants.js').Variant} Variant
- * @typedef {Record<Variant, import('../tools/demo/link-process.mjs').LinkProcess>} Links
+ * @typedef {Record<Variant, import('../tools/servers/link-process.mjs').LinkProcess>} Links
  * @typedef {Awaited<ReturnType<typeof startSampleServer>>} SampleServer
  * @typedef {{ url: string, stop: () => Promise<void> }} Site
  * @typedef {{ status: number, body: object }} ApiResponse

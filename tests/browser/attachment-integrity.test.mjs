@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { damagePhoto, makeDocsWithPhoto } from '../support/damaged-attachments.mjs';
-import { DEFAULT_CORS } from '../support/fake-couchdb/cors.mjs';
-import { faults } from '../support/fake-couchdb/index.mjs';
+import { DEFAULT_CORS } from '../../tools/servers/fake-couchdb/cors.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { setupServer } from '../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot } from '../support/snapshot.mjs';
 import { inEachBrowser } from './support/browsers.mjs';

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { hang, status } from '../support/fake-couchdb/faults.mjs';
+import { hang, status } from '../../tools/servers/fake-couchdb/faults.mjs';
 import { makeDocs, makeFileDoc, setupServer } from '../support/fixtures.mjs';
 import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
 import { openDevTools, openSite, waitUntil } from './support/harness.mjs';

@@ -3,13 +3,13 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { faults } from '../support/fake-couchdb/index.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
 import { SITE_OPTIONS_BY_MODE, openTab, waitUntil } from './support/harness.mjs';
 
-/** @import { FakeCouchDB } from '../support/fake-couchdb/index.mjs' */
-/** @import { LogEntry } from '../support/fake-couchdb/request-log.mjs' */
+/** @import { FakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs' */
+/** @import { LogEntry } from '../../tools/servers/fake-couchdb/request-log.mjs' */
 /** @import { Tab } from './support/harness.mjs' */
 
 /** CouchDB 3.5 locks an account after five. */

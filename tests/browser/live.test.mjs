@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { faults } from '../support/fake-couchdb/index.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../support/fault-proxy.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot } from '../support/snapshot.mjs';

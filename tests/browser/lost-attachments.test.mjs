@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DEFAULT_CORS } from '../support/fake-couchdb/cors.mjs';
+import { DEFAULT_CORS } from '../../tools/servers/fake-couchdb/cors.mjs';
 import { makeReplicatedDoc, makeRev, setupServer } from '../support/fixtures.mjs';
 import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
 import { openTab, SITE_OPTIONS_BY_MODE } from './support/harness.mjs';

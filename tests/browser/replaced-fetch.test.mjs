@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import { DEFAULT_CORS } from '../support/fake-couchdb/cors.mjs';
+import { DEFAULT_CORS } from '../../tools/servers/fake-couchdb/cors.mjs';
 import { makeDocs, makeLongDocs, setupServer } from '../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot } from '../support/snapshot.mjs';
 import { inEachBrowser } from './support/browsers.mjs';

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import http from 'node:http';
 import { test } from 'node:test';
-import { faults } from '../support/fake-couchdb/index.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
 import { openDevTools, openTab, waitUntil } from './support/harness.mjs';
@@ -66,7 +66,7 @@ async function startHttpServer(t, handleRequest) {
  * logins, get a Basic authentication challenge and are listed in `rejectedRequests`.
  *
  * @param {TestContext} t
- * @param {import('../support/fake-couchdb/index.mjs').FakeCouchDB} couch
+ * @param {import('../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} couch
  * @param {(headers: http.IncomingHttpHeaders) => boolean} isAuthenticated
  */
 async function startSameOriginProxy(t, couch, isAuthenticated) {

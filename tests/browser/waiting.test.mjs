@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { faults } from '../support/fake-couchdb/index.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot } from '../support/snapshot.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
@@ -23,7 +23,7 @@ inEachBrowser((browser) => {
       const { couch, database, url } = await setupServer(t, { docs: 5 });
       const tab = await openTab(t, browser);
       let state = 'asleep';
-      /** @type {import('../support/fake-couchdb/faults.mjs').BeforeHook} */
+      /** @type {import('../../tools/servers/fake-couchdb/faults.mjs').BeforeHook} */
       const before = async (entry, signal) => {
         if (state === 'starting') return othersGet.before(entry, signal);
         state = 'starting';

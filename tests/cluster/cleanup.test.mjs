@@ -6,10 +6,10 @@ import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
-import { waitUntil } from '../../scripts/lib/cluster/wait-until.mjs';
+import { waitUntil } from '../../tools/servers/cluster/wait-until.mjs';
 import { withTempDir } from '../../tools/shared/temp-dir.js';
 
-const CLUSTER_MODULE = import.meta.resolve('../../scripts/lib/cluster/index.mjs');
+const CLUSTER_MODULE = import.meta.resolve('../../tools/servers/cluster/index.mjs');
 
 /** Prints the origins of the nodes as JSON, and keeps running. */
 const PARENT_SCRIPT = `

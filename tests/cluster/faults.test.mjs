@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { Cluster } from '../../scripts/lib/cluster/index.mjs';
-import { waitUntil } from '../../scripts/lib/cluster/wait-until.mjs';
+import { Cluster } from '../../tools/servers/cluster/index.mjs';
+import { waitUntil } from '../../tools/servers/cluster/wait-until.mjs';
 import { makeReplicatedDoc, makeRev } from '../support/fixtures.mjs';
 import { getPouchVariants } from '../support/parity.mjs';
 import { createLocalDb } from '../support/pouchdb.mjs';
@@ -27,7 +27,7 @@ const LAG_RTT_MS = 600;
 /** How long a node reports a revision as missing, in ms. This outlasts the retries of a request. */
 const MISSING_MS = 8_000;
 
-/** @typedef {import('../../scripts/lib/cluster/node.mjs').ClusterNode} ClusterNode */
+/** @typedef {import('../../tools/servers/cluster/node.mjs').ClusterNode} ClusterNode */
 
 describe('in a cluster', () => {
   /** @type {Cluster} */

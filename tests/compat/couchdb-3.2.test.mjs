@@ -6,7 +6,7 @@ import { basename, join } from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
-import { startCouchDB } from '../../scripts/lib/couchdb.mjs';
+import { startCouchDB } from '../../tools/servers/couchdb.mjs';
 import { listFiles } from '../../scripts/lib/files.mjs';
 import { root } from '../../scripts/lib/run.mjs';
 import { optionalTool } from './support/tools.mjs';

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { findBrowser, missingBrowserMessage } from '../../scripts/lib/browsers.mjs';
-import { installNginx, startNginxServer } from '../../scripts/lib/nginx.mjs';
+import { installNginx, startNginxServer } from '../../tools/servers/nginx.mjs';
 import { root } from '../../scripts/lib/run.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { waitUntil } from '../browser/support/harness.mjs';

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { findBrowser, missingBrowserMessage } from '../../scripts/lib/browsers.mjs';
-import { installNginx } from '../../scripts/lib/nginx.mjs';
+import { installNginx } from '../../tools/servers/nginx.mjs';
 import { server } from '../couchdb/support/server.mjs';
 import { startNginx } from './support/nginx.mjs';
 import {

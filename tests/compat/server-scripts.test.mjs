@@ -9,12 +9,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
-import { CouchDBUnavailableError, startCouchDB } from '../../scripts/lib/couchdb.mjs';
-import { startServerProcess } from '../../scripts/lib/server-process.mjs';
+import { CouchDBUnavailableError, startCouchDB } from '../../tools/servers/couchdb.mjs';
+import { startServerProcess } from '../../tools/servers/server-process.mjs';
 import { waitFor } from '../support/record-events.mjs';
 import { setupServer } from '../support/fixtures.mjs';
 
-const SERVER_PROCESS_MODULE = import.meta.resolve('../../scripts/lib/server-process.mjs');
+const SERVER_PROCESS_MODULE = import.meta.resolve('../../tools/servers/server-process.mjs');
 
 const createTempDir = () => mkdtempSync(join(tmpdir(), 'fast-sync-'));
 

@@ -12,7 +12,7 @@ import {
   installCouchDB,
   launchCouchDB,
   startCouchDB,
-} from '../../scripts/lib/couchdb.mjs';
+} from '../../tools/servers/couchdb.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { optionalTool } from '../compat/support/tools.mjs';
 import { waitFor } from '../support/record-events.mjs';

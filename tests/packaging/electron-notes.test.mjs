@@ -7,7 +7,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startCouchDB } from '../../scripts/lib/couchdb.mjs';
+import { startCouchDB } from '../../tools/servers/couchdb.mjs';
 import { optionalTool } from '../compat/support/tools.mjs';
 import { waitFor } from '../support/record-events.mjs';
 import {

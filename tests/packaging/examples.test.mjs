@@ -9,7 +9,7 @@ import { after, before, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { listFiles } from '../../scripts/lib/files.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
-import { faults } from '../support/fake-couchdb/index.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeFileDoc } from '../support/fixtures.mjs';
 import { Examples } from './support/examples.mjs';
 import { makeHtml, openIndexPage, openPage } from './support/pages.mjs';

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startChromium } from '../browser/support/browsers.mjs';
 import { waitUntil } from '../browser/support/harness.mjs';
-import { faults, startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
+import { faults, startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeFileDoc } from '../support/fixtures.mjs';
 import { extractAccountFiles } from './support/account-app.mjs';
 import { Examples } from './support/examples.mjs';

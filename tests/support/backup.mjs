@@ -4,7 +4,7 @@
  * Backs up a database's documents, including `_local` documents. Revision trees are not copied, so
  * a restore removes documents that were added later, but does not undo edits of existing ones.
  *
- * @param {import('./fake-couchdb/database.mjs').Database} database
+ * @param {import('../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @returns {() => void} A function that restores the backup.
  */
 export function backUpDatabase(database) {

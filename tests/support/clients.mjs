@@ -76,7 +76,7 @@ function makeAttachments(id) {
 /**
  * Adapts a database of the fake server for {@link applyEdit}.
  *
- * @param {import('./fake-couchdb/database.mjs').Database} database
+ * @param {import('../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @returns {EditableDatabase}
  */
 export function wrapServerDatabase(database) {

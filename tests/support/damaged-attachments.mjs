@@ -1,6 +1,6 @@
 // Documents with attachments, and a fault that damages one of them in any kind of response.
 
-import { serializeBody } from './fake-couchdb/http.mjs';
+import { serializeBody } from '../../tools/servers/fake-couchdb/http.mjs';
 import { makeDocs } from './fixtures.mjs';
 
 const PHOTO_BYTES = 1500;

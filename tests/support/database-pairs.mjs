@@ -4,12 +4,12 @@
 
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { startFakeCouchDB } from './fake-couchdb/index.mjs';
+import { startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
 import { RevisionTreeBuilder, editStepsArbitrary } from './revision-arbitraries.mjs';
 import { recordEvents } from './record-events.mjs';
 import { withLocalDbs } from './pouchdb.mjs';
 
-/** @import { FakeCouchDB } from './fake-couchdb/index.mjs' */
+/** @import { FakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs' */
 /** @import { EditStep } from './revision-arbitraries.mjs' */
 
 /**

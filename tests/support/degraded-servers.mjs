@@ -2,11 +2,11 @@
 // function introduces one problem on the fake server, in a local database or in the documents.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { faults } from './fake-couchdb/index.mjs';
-import { decodeSeq } from './fake-couchdb/seq.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
+import { decodeSeq } from '../../tools/servers/fake-couchdb/seq.mjs';
 import { makeReplicatedDoc, makeRev } from './fixtures.mjs';
 
-/** @import { FakeCouchDB } from './fake-couchdb/index.mjs' */
+/** @import { FakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs' */
 
 /**
  * Simulates a cluster with latency between its nodes, by delaying the requests to `db` that involve

@@ -2,7 +2,7 @@
 // built-in replicator, in Node and in browsers.
 
 import assert from 'node:assert/strict';
-import { faults } from './fake-couchdb/index.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 
 export const NOTES = [
   { _id: 'note' },

@@ -11,8 +11,8 @@
 import { once } from 'node:events';
 import http from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { HOST, listen } from '../../scripts/lib/listen.mjs';
-import { startLink } from '../../scripts/lib/link.mjs';
+import { HOST, listen } from '../../tools/servers/listen.mjs';
+import { startLink } from '../../tools/servers/link.mjs';
 import { TEST_LINK_OPTIONS } from './link.mjs';
 
 /** @import { Socket } from 'node:net' */

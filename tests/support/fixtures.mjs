@@ -1,9 +1,9 @@
 // The most common test fixtures: a fake CouchDB with one database, and documents to put in it.
 
 import { createHash } from 'node:crypto';
-import { startFakeCouchDB } from './fake-couchdb/index.mjs';
+import { startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
 
-/** @import { FakeCouchDBOptions } from './fake-couchdb/index.mjs' */
+/** @import { FakeCouchDBOptions } from '../../tools/servers/fake-couchdb/index.mjs' */
 
 /**
  * Starts a fake CouchDB with a database named `db`. The server stops when the test ends.

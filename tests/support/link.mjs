@@ -1,11 +1,11 @@
 // Puts an HTTP request listener behind the simulated link. Use it with virtual time.
 
 import http from 'node:http';
-import { HOST, listen } from '../../scripts/lib/listen.mjs';
-import { startLink } from '../../scripts/lib/link.mjs';
+import { HOST, listen } from '../../tools/servers/listen.mjs';
+import { startLink } from '../../tools/servers/link.mjs';
 
-/** @typedef {import('../../scripts/lib/link.mjs').Exchange} Exchange */
-/** @typedef {import('../../scripts/lib/link.mjs').LinkLimits} LinkLimits */
+/** @typedef {import('../../tools/servers/link.mjs').Exchange} Exchange */
+/** @typedef {import('../../tools/servers/link.mjs').LinkLimits} LinkLimits */
 
 export const TEST_LINK_OPTIONS = {
   // In Node, the built-in replicator opens a connection for each request, so handshakes would give

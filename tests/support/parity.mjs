@@ -13,8 +13,8 @@ import { setupServer } from './fixtures.mjs';
  * @property {import('node:test').TestContext} t
  * @property {any} PouchDB
  * @property {boolean} usesPlugin Whether `PouchDB` has the plugin.
- * @property {import('./fake-couchdb/index.mjs').FakeCouchDB} couch
- * @property {import('./fake-couchdb/database.mjs').Database} database The database on the server.
+ * @property {import('../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} couch
+ * @property {import('../../tools/servers/fake-couchdb/database.mjs').Database} database The database on the server.
  * @property {string} url The URL of `database`.
  * @property {any} db An empty local database.
  */

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { makeDocs, makeReplicatedDoc, makeRev } from './fixtures.mjs';
 
-/** @import { FakeCouchDB } from './fake-couchdb/index.mjs' */
+/** @import { FakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs' */
 
 const NOTES_PER_SIDE = 50;
 

@@ -9,8 +9,8 @@ import { createLocalDb } from './pouchdb.mjs';
 import { setupServer } from './fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from './snapshot.mjs';
 
-/** @import { Database } from './fake-couchdb/database.mjs' */
-/** @import { FakeCouchDB } from './fake-couchdb/index.mjs' */
+/** @import { Database } from '../../tools/servers/fake-couchdb/database.mjs' */
+/** @import { FakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs' */
 
 /**
  * @typedef {object} FaultScenario

@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { gzipSync } from 'node:zlib';
-import { basicAuthorization } from '../../scripts/lib/couchdb.mjs';
-import { startFakeCouchDB } from './fake-couchdb/index.mjs';
+import { basicAuthorization } from '../../tools/servers/couchdb.mjs';
+import { startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
 import { takeServerSnapshot, takeSnapshot } from './snapshot.mjs';
 
 /**
@@ -214,7 +214,7 @@ export class ServerDatabase {
 export class FakeDatabase extends ServerDatabase {
   #couch;
 
-  /** @param {import('./fake-couchdb/index.mjs').FakeCouchDB} couch */
+  /** @param {import('../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} couch */
   constructor(couch) {
     super(couch.dbUrl('db'));
     this.#couch = couch;

@@ -36,7 +36,7 @@ export async function takeSnapshot(db) {
 /**
  * Takes a snapshot of a database on the fake server.
  *
- * @param {import('./fake-couchdb/database.mjs').Database} database
+ * @param {import('../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @returns {Snapshot}
  */
 export function takeServerSnapshot(database) {

@@ -5,18 +5,18 @@ import { createRequire } from 'node:module';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { startLinkProcess } from '../../tools/demo/link-process.mjs';
+import { startLinkProcess } from '../../tools/servers/link-process.mjs';
 import { fetchRemoteInfo, redactPassword } from '../../tools/demo/remote.mjs';
-import { createSampleNotes } from '../../tools/demo/sample-notes.mjs';
+import { createSampleNotes } from '../../tools/sample-data/sample-notes.mjs';
 import { countTraffic } from '../../tools/demo/traffic.mjs';
 import { withChild } from '../../tools/shared/child-process.js';
-import { startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
+import { startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs } from '../support/fixtures.mjs';
 
 const require = createRequire(import.meta.url);
 const PouchDB = require('pouchdb').plugin(require('pouchdb-adapter-memory'));
 
-/** @type {import('../support/fake-couchdb/index.mjs').FakeCouchDB} */
+/** @type {import('../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} */
 let couch;
 
 before(async () => {

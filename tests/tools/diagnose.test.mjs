@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startLink } from '../../scripts/lib/link.mjs';
+import { startLink } from '../../tools/servers/link.mjs';
 import { diagnose } from '../../tools/doctor/index.js';
 import {
   addRateLimit,
@@ -15,7 +15,7 @@ import {
   simulateCluster,
   simulateRoundRobin,
 } from '../support/degraded-servers.mjs';
-import { faults } from '../support/fake-couchdb/index.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../support/fixtures.mjs';
 import { createLocalDb, loadFreshPouchDB } from '../support/pouchdb.mjs';
 import '../support/virtual-time.mjs';

@@ -9,7 +9,7 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { addSlowFilter, makeTombstones } from '../support/degraded-servers.mjs';
-import { faults } from '../support/fake-couchdb/index.mjs';
+import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 
 const DOCTOR_BIN = fileURLToPath(new URL('../../tools/doctor/bin.js', import.meta.url));

@@ -6,11 +6,11 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { createSampleNotes } from '../../tools/demo/sample-notes.mjs';
+import { createSampleNotes } from '../../tools/sample-data/sample-notes.mjs';
 import { buildWebDemo } from '../../scripts/lib/web-demo.mjs';
 import { packIntoRows } from '../../www/request-chart.js';
 import { serveDemo, serveStatic } from '../../www/serve.mjs';
-import { startFakeCouchDB } from '../support/fake-couchdb/index.mjs';
+import { startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
 import { waitFor } from '../support/record-events.mjs';
 import { setupServer } from '../support/fixtures.mjs';
 import { startChromium } from '../browser/support/browsers.mjs';
@@ -29,7 +29,7 @@ let site;
 /**
  * A server that requires a login and has a small database.
  *
- * @type {import('../support/fake-couchdb/index.mjs').FakeCouchDB}
+ * @type {import('../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB}
  */
 let couch;
 
@@ -380,7 +380,7 @@ async function openPage(t, url) {
  * retry's first request until that checkpoint has been written.
  *
  * @param {import('node:test').TestContext} t
- * @param {import('../support/fake-couchdb/index.mjs').FakeCouchDB} server
+ * @param {import('../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} server
  * @param {number} lastSeq
  */
 function delayBuiltinRetry(t, server, lastSeq) {

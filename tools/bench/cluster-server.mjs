@@ -1,6 +1,6 @@
 // The benchmark's three-node cluster. Clients reach it through the load balancer, as a normal user:
 // an admin's credentials would cost a round trip between the nodes for every request.
-import { Cluster } from '../../scripts/lib/cluster/index.mjs';
+import { Cluster } from '../servers/cluster/index.mjs';
 import { Server } from './server.mjs';
 
 /** @typedef {import('./scenarios.mjs').Scenario} Scenario */

@@ -1,12 +1,12 @@
 // Measures a scenario, and checks the result of every run against the server.
 import { cp } from 'node:fs/promises';
 import { CliError } from '../../scripts/lib/run.mjs';
-import { startLinkProcess } from '../demo/link-process.mjs';
+import { startLinkProcess } from '../servers/link-process.mjs';
 import { formatSeconds } from '../shared/format.js';
 import { assertSameLeaves } from '../shared/snapshot.js';
 import { withTempDir } from '../shared/temp-dir.js';
 import { runVariants } from '../shared/variants.js';
-import { createLeaves } from './datasets.mjs';
+import { createLeaves } from '../sample-data/datasets.mjs';
 import { withPeakMemory } from './memory.mjs';
 import { withAppClient, withBrowserClients, withNodeClient } from './runtimes.mjs';
 import { VARIANTS } from './scenarios.mjs';
@@ -33,8 +33,8 @@ const SCALE_METHODS = {
 /**
  * @typedef {object} RunContext
  * @property {Server} server
- * @property {import('../demo/link-process.mjs').LinkProcess} [proxy] - Except for first visits.
- * @property {import('../../scripts/lib/nginx.mjs').Nginx} [site] - Only for first visits.
+ * @property {import('../servers/link-process.mjs').LinkProcess} [proxy] - Except for first visits.
+ * @property {import('../servers/nginx.mjs').Nginx} [site] - Only for first visits.
  * @property {Scenario} scenario
  * @property {string} source - The name of a database that contains the scenario's documents.
  * @property {import('./scenarios.mjs').Row} row

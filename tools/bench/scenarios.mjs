@@ -78,7 +78,7 @@ export const VARIANTS = {
  * @property {string} id
  * @property {'visits' | 'browser' | 'node' | 'scale' | 'reports'} group - `reports` reproduces two
  *   published reports of slow replication, in Node, and has its own section in the docs.
- * @property {keyof typeof import('./datasets.mjs').DATASETS} dataset
+ * @property {keyof typeof import('../sample-data/datasets.mjs').DATASETS} dataset
  * @property {number} docCount
  * @property {number} [rttMs] - The round-trip time to the server. Default: 0.
  * @property {number} [bytesPerSecond] - The bandwidth in each direction. Default: unlimited.

@@ -1,10 +1,10 @@
 // The benchmark's CouchDB and its temporary databases. These requests are never timed.
 import { randomUUID } from 'node:crypto';
 import pMap from 'p-map';
-import { basicAuthorization, startCouchDB } from '../../scripts/lib/couchdb.mjs';
+import { basicAuthorization, startCouchDB } from '../servers/couchdb.mjs';
 import { CliError } from '../../scripts/lib/run.mjs';
 import { getLeafRevs } from '../shared/snapshot.js';
-import { createLeaves } from './datasets.mjs';
+import { createLeaves } from '../sample-data/datasets.mjs';
 
 /** Documents per request when seeding. Larger requests are hardly faster. */
 const SEED_BATCH_DOCS = 5000;
@@ -29,7 +29,7 @@ export class Server {
   }
 
   /**
-   * @param {import('../../scripts/lib/couchdb.mjs').CouchDB} couchdb
+   * @param {import('../servers/couchdb.mjs').CouchDB} couchdb
    * @param {string} [clientUrl] - The server's URL for the timed clients, with their credentials.
    */
   constructor(couchdb, clientUrl = couchdb.url) {

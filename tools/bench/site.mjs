@@ -1,7 +1,7 @@
 // Serves the app of the first visits and its database from one origin, with TLS, HTTP/2 and gzip.
 import { join } from 'node:path';
 import { build } from 'vite';
-import { installNginx, startNginxServer } from '../../scripts/lib/nginx.mjs';
+import { installNginx, startNginxServer } from '../servers/nginx.mjs';
 import { withTempDir } from '../shared/temp-dir.js';
 import { VARIANTS } from './scenarios.mjs';
 
@@ -33,7 +33,7 @@ const ADD_FAST_SYNC = {
  * @template T
  * @param {import('./scenarios.mjs').Scenario} scenario
  * @param {string} databaseUrl - With credentials.
- * @param {(site: import('../../scripts/lib/nginx.mjs').Nginx) => Promise<T>} use
+ * @param {(site: import('../servers/nginx.mjs').Nginx) => Promise<T>} use
  * @throws If nginx cannot be installed or started, or a build fails.
  */
 export async function withSite({ docCount, rows }, databaseUrl, use) {

@@ -1,8 +1,8 @@
-// The embedded server of both demos: the tests' fake CouchDB, with two sample databases.
-import { startFakeCouchDB } from '../../tests/support/fake-couchdb/index.mjs';
-import { createLeaves } from '../bench/datasets.mjs';
+// The embedded server of both demos: the fake CouchDB, with two sample databases.
+import { startFakeCouchDB } from '../servers/fake-couchdb/index.mjs';
+import { createLeaves } from '../sample-data/datasets.mjs';
 import { formatCount, formatMegabytes } from '../shared/format.js';
-import { createSampleNotes } from './sample-notes.mjs';
+import { createSampleNotes } from '../sample-data/sample-notes.mjs';
 
 /** Simulated round-trip time in ms, typical between neighboring countries. */
 export const RTT_MS = 45;
@@ -45,7 +45,7 @@ function describeNotes({ notes, edited, deleted, conflicts, attachments }) {
   };
 }
 
-/** @param {import('./sample-notes.mjs').Leaf[]} docs */
+/** @param {import('../sample-data/sample-notes.mjs').Leaf[]} docs */
 function describeNotebook(docs) {
   const files = docs.flatMap(({ _attachments = {} }) => Object.values(_attachments));
   const bytes = files.reduce((sum, { data }) => sum + Buffer.byteLength(data, 'base64'), 0);

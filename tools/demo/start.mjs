@@ -7,7 +7,7 @@ import { withChild } from '../shared/child-process.js';
 import { CliError, ExitCode } from '../shared/cli-error.js';
 import { formatCount, formatError, formatMegabytes } from '../shared/format.js';
 import { runVariants } from '../shared/variants.js';
-import { startLinkProcess } from './link-process.mjs';
+import { startLinkProcess } from '../servers/link-process.mjs';
 import { PLUGIN_PATH } from './load-pouchdb.mjs';
 import { fetchRemoteInfo, redactPassword } from './remote.mjs';
 import { findFastest, printComparison, printMissingDocs } from './report.mjs';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../../support/fault-proxy.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import { inBrowser } from '../support/browsers.mjs';
@@ -37,7 +37,7 @@ inBrowser('chromium', (browser) => {
   });
 });
 
-/** @param {import('../../support/fake-couchdb/request-log.mjs').LogEntry} request */
+/** @param {import('../../../tools/servers/fake-couchdb/request-log.mjs').LogEntry} request */
 function isFeedRequest({ method, path }) {
   return method === 'GET' && path === '/db/_changes';
 }

@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import { DEFAULT_CORS } from '../../support/fake-couchdb/cors.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { DEFAULT_CORS } from '../../../tools/servers/fake-couchdb/cors.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot } from '../../support/snapshot.mjs';
 import { inBrowser } from '../support/browsers.mjs';

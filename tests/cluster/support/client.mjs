@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { pendingUploads } from '../../../dist/index.js';
-import { listLeaves } from '../../../scripts/lib/cluster/node.mjs';
-import { waitUntil } from '../../../scripts/lib/cluster/wait-until.mjs';
+import { listLeaves } from '../../../tools/servers/cluster/node.mjs';
+import { waitUntil } from '../../../tools/servers/cluster/wait-until.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev } from '../../support/fixtures.mjs';
 import { createLocalDb, createPouchVariants } from '../../support/pouchdb.mjs';
 import { uniqueName } from '../../support/server-database.mjs';
@@ -13,8 +13,8 @@ const BACKOFF_MS = 500;
 
 const variants = createPouchVariants();
 
-/** @typedef {import('../../../scripts/lib/cluster/index.mjs').Cluster} Cluster */
-/** @typedef {import('../../../scripts/lib/cluster/node.mjs').ClusterNode} ClusterNode */
+/** @typedef {import('../../../tools/servers/cluster/index.mjs').Cluster} Cluster */
+/** @typedef {import('../../../tools/servers/cluster/node.mjs').ClusterNode} ClusterNode */
 
 /**
  * @typedef {object} LiveSyncOptions

@@ -1,7 +1,7 @@
 // Runs nginx as a reverse proxy for CouchDB. For the browser client, it also serves an empty page,
 // dist/ and client.mjs.
 
-import { startNginxServer } from '../../../scripts/lib/nginx.mjs';
+import { startNginxServer } from '../../../tools/servers/nginx.mjs';
 import { root } from '../../../scripts/lib/run.mjs';
 
 /**

@@ -154,7 +154,7 @@ export class RequestGenerator {
 
   /**
    * Picks a current leaf of each document, as the revision that later edits are based on.
-   * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+   * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
    */
   pickLeaves(database) {
     for (const id of this.#docIds) {

@@ -2,7 +2,7 @@
 // set, or else a temporary one that stops after the tests.
 
 import { after } from 'node:test';
-import { startCouchDB } from '../../../scripts/lib/couchdb.mjs';
+import { startCouchDB } from '../../../tools/servers/couchdb.mjs';
 import { connectToRealServer } from '../../support/server-database.mjs';
 
 const couchdb = await startCouchDB();

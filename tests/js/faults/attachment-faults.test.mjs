@@ -6,16 +6,16 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
-import { serializeBody } from '../../support/fake-couchdb/http.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
+import { serializeBody } from '../../../tools/servers/fake-couchdb/http.mjs';
 import { recordEvents } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @typedef {import('../../support/fake-couchdb/faults.mjs').Action} Action */
-/** @typedef {import('../../support/fake-couchdb/faults.mjs').Fault} Fault */
+/** @typedef {import('../../../tools/servers/fake-couchdb/faults.mjs').Action} Action */
+/** @typedef {import('../../../tools/servers/fake-couchdb/faults.mjs').Fault} Fault */
 
 const { withWasm } = getPouchVariants(9);
 

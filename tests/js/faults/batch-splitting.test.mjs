@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import transformPouch from 'transform-pouch';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
@@ -19,7 +19,7 @@ const TIMEOUT = { timeout: 60_000 };
  * Creates a fault condition that matches requests whose body exceeds a size.
  *
  * @param {number} maxBytes
- * @returns {import('../../support/fake-couchdb/faults.mjs').Condition}
+ * @returns {import('../../../tools/servers/fake-couchdb/faults.mjs').Condition}
  */
 function bodyLargerThan(maxBytes) {
   return ({ bytesIn }) => bytesIn > maxBytes;

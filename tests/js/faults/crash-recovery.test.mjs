@@ -15,7 +15,7 @@ import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { waitFor } from '../../support/record-events.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 
-/** @import { Database } from '../../support/fake-couchdb/database.mjs' */
+/** @import { Database } from '../../../tools/servers/fake-couchdb/database.mjs' */
 
 const KILL_COUNT = Number(process.env.KILLS ?? 5);
 /** Longest time that a process keeps running after the progress that its round waits for. */

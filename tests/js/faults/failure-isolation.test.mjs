@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { badRequest } from '../../support/fake-couchdb/errors.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { badRequest } from '../../../tools/servers/fake-couchdb/errors.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { waitForEvent, waitFor } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
@@ -28,7 +28,7 @@ function makePhotoDoc() {
  * Makes every bulk request that contains a matching document fail as a whole with a 400, as CouchDB
  * does for invalid UTF-8.
  *
- * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @param {(id: string) => boolean} isInvalid
  */
 function rejectBatchesContaining(database, isInvalid) {

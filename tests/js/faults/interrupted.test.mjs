@@ -6,8 +6,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
-import { decodeSeq } from '../../support/fake-couchdb/seq.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
+import { decodeSeq } from '../../../tools/servers/fake-couchdb/seq.mjs';
 import { countTurns, waitTurns } from '../../support/event-loop.mjs';
 import { recordEvents } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
@@ -50,7 +50,7 @@ async function setupSourceServer(t) {
  * checkpoint.
  *
  * @param {PouchDB.Database} target
- * @param {import('../../support/fake-couchdb/database.mjs').Database} source
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} source
  */
 async function assertCheckpointedDocsExist(target, source) {
   const [checkpointId, sourceCheckpoint] = [...source.localDocs][0] ?? [];

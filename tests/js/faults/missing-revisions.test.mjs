@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { assertCheckpointNotAhead, pullWithFaults } from '../../support/pull-with-faults.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
@@ -112,7 +112,7 @@ const OMISSION_FORMATS = { 'as an empty object': () => [{}], 'as an empty list':
 /**
  * Replaces the result of one document in all responses, until the returned fault is removed.
  *
- * @param {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} couch
+ * @param {import('../../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} couch
  * @param {ResultDocsFactory} makeResultDocs
  */
 function alwaysReplaceResult(couch, makeResultDocs) {

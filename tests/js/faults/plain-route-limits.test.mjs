@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs } from '../../support/fixtures.mjs';
 import { createPouchVariants } from '../../support/pouchdb.mjs';
 import '../../support/virtual-time.mjs';

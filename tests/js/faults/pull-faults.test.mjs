@@ -6,14 +6,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { assertCheckpointNotAhead, pullWithFaults } from '../../support/pull-with-faults.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @typedef {import('../../support/fake-couchdb/faults.mjs').Action} Action */
+/** @typedef {import('../../../tools/servers/fake-couchdb/faults.mjs').Action} Action */
 
 const { withWasm } = getPouchVariants(9);
 /** Options for the tests that have one subtest per fault. */

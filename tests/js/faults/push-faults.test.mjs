@@ -4,15 +4,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { testParity, getPouchVariants, summarizeError } from '../../support/parity.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { summarizeResult, recordEvents } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @typedef {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} FakeCouchDB */
-/** @typedef {import('../../support/fake-couchdb/faults.mjs').Action} Action */
+/** @typedef {import('../../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} FakeCouchDB */
+/** @typedef {import('../../../tools/servers/fake-couchdb/faults.mjs').Action} Action */
 
 const { withWasm } = getPouchVariants(9);
 const BULK_DOCS = { path: /_bulk_docs/ };

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pendingUploads } from '../../../dist/index.js';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
@@ -40,7 +40,7 @@ const NEXT_REPLICATIONS = {
   'a push of other documents': (db, url) => db.replicate.to(url, { doc_ids: ['other'] }),
 };
 
-/** @param {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} couch */
+/** @param {import('../../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} couch */
 function deleteServerDatabase(couch) {
   couch.db('db').destroy();
   couch.databases.delete('db');

@@ -4,14 +4,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { recordEvents, waitForEvent, waitFor } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @typedef {import('../../support/fake-couchdb/faults.mjs').Action} Action */
-/** @typedef {import('../../support/fake-couchdb/request-log.mjs').LogEntry} LogEntry */
+/** @typedef {import('../../../tools/servers/fake-couchdb/faults.mjs').Action} Action */
+/** @typedef {import('../../../tools/servers/fake-couchdb/request-log.mjs').LogEntry} LogEntry */
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
 const TIMEOUT = { timeout: 60_000 };

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
@@ -22,7 +22,7 @@ const NOT_FOUND = { error: 'not_found', reason: 'missing' };
 /**
  * Makes `_bulk_get` return an error as the result for {@link FAILING_ID}.
  *
- * @param {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} couch
+ * @param {import('../../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} couch
  * @param {(rev: string) => { error: string, reason: string } | undefined} getError - Called for
  *   each requested revision of the document. Returns `undefined` to let the revision through.
  */
@@ -45,7 +45,7 @@ function injectResultError(couch, getError) {
 /**
  * Writes a new revision of {@link FAILING_ID} on the server.
  *
- * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @param {object} fields
  */
 function updateFailingDoc(database, fields) {

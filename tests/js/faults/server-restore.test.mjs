@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pendingUploads } from '../../../dist/index.js';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { backUpDatabase } from '../../support/backup.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { waitForEvent, waitFor } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
@@ -23,7 +23,7 @@ const CATCH_UP_MS = 5000;
 /**
  * Returns the checkpoint documents that are stored on the server.
  *
- * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @returns {{ last_seq?: string | number }[]}
  */
 function getCheckpoints(database) {
@@ -34,7 +34,7 @@ function getCheckpoints(database) {
  * Returns a fault action that handles the request at once, but delays the body of its response.
  *
  * @param {number} delayMs
- * @returns {import('../../support/fake-couchdb/faults.mjs').Action}
+ * @returns {import('../../../tools/servers/fake-couchdb/faults.mjs').Action}
  */
 function delayResponseBody(delayMs) {
   return {

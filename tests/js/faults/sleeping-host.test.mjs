@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
@@ -12,7 +12,7 @@ import { waitForEvent } from '../../support/record-events.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-/** @typedef {import('../../support/fake-couchdb/faults.mjs').BeforeHook} BeforeHook */
+/** @typedef {import('../../../tools/servers/fake-couchdb/faults.mjs').BeforeHook} BeforeHook */
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
 const TEST_OPTIONS = { timeout: 60_000 };

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { pendingUploads, verify } from '../../../dist/index.js';
 import { backUpDatabase } from '../../support/backup.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { faults, StaleNode } from '../../support/fake-couchdb/index.mjs';
+import { faults, StaleNode } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { waitFor, waitForEvent } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
@@ -44,7 +44,7 @@ async function setupSyncedDevice(t, PouchDB) {
  * Purges documents as soon as they are uploaded, as a worker that processes jobs does.
  *
  * @param {any} couch
- * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @returns {string[]} Receives the ID of each delivery.
  */
 function purgeEachUpload(couch, database) {

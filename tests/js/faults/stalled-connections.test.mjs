@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../../support/fault-proxy.mjs';
 import { setupLink } from '../../support/link.mjs';
 import { waitFor } from '../../support/record-events.mjs';
@@ -42,7 +42,7 @@ async function startSyncThroughProxy(t, remoteOptions) {
  *
  * @param {import('node:test').TestContext} t
  * @param {PouchDB.Database} db
- * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @param {string} idPrefix
  */
 async function assertSyncsInTime(t, db, database, idPrefix) {

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeReplicatedDoc } from '../../support/fixtures.mjs';
 import { testParity } from '../../support/parity.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';

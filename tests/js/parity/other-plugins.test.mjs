@@ -10,7 +10,7 @@ import wrappers4 from 'pouchdb-wrappers';
 import transformPouch from 'transform-pouch';
 import transformPouch1 from 'transform-pouch1';
 import fastSync, { pendingUploads, verify } from '../../../dist/index.js';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { testParity } from '../../support/parity.mjs';
 import { createLocalDb, loadFreshPouchDB } from '../../support/pouchdb.mjs';

@@ -8,8 +8,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startLink } from '../../../scripts/lib/link.mjs';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { startLink } from '../../../tools/servers/link.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { TEST_LINK_OPTIONS } from '../../support/link.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../../support/fault-proxy.mjs';
 import { makeDocs, setupServer as setupCouch } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
@@ -76,7 +76,7 @@ function alterFile(getChanges, id) {
  *
  * @param {any} db
  * @param {any} source
- * @param {import('../../support/fake-couchdb/database.mjs').Database} database
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @param {object} [fastSync]
  */
 async function pullAndCompare(db, source, database, fastSync = {}) {

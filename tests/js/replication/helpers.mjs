@@ -4,8 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { waitFor } from '../../support/record-events.mjs';
 
 /** @typedef {import('node:test').TestContext} TestContext */
-/** @typedef {import('../../support/fake-couchdb/index.mjs').FakeCouchDB} FakeCouchDB */
-/** @typedef {import('../../support/fake-couchdb/database.mjs').Database} ServerDatabase */
+/** @typedef {import('../../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} FakeCouchDB */
+/** @typedef {import('../../../tools/servers/fake-couchdb/database.mjs').Database} ServerDatabase */
 
 /** A database URL whose host name never resolves. */
 export const UNREACHABLE_URL = 'http://nowhere.invalid/db';

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import transformPouch from 'transform-pouch';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants, testParity } from '../../support/parity.mjs';
 import { setupPouchDBServer } from '../../support/pouchdb-server.mjs';

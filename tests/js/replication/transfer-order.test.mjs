@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import transformPouch from 'transform-pouch';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, makeLongDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants, testParity } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';

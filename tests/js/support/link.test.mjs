@@ -5,8 +5,8 @@ import { once } from 'node:events';
 import http from 'node:http';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { HOST, listen } from '../../../scripts/lib/listen.mjs';
-import { startLink } from '../../../scripts/lib/link.mjs';
+import { HOST, listen } from '../../../tools/servers/listen.mjs';
+import { startLink } from '../../../tools/servers/link.mjs';
 import { setupLink } from '../../support/link.mjs';
 import '../../support/virtual-time.mjs';
 

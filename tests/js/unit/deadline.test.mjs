@@ -11,7 +11,7 @@ import { streamText } from '../../../js/http/body.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/core/log.js';
 import { StatsCollector } from '../../../js/core/stats.js';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../../support/fault-proxy.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import { loadFreshPouchDB } from '../../support/pouchdb.mjs';

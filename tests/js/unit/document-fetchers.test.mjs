@@ -10,7 +10,7 @@ import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/core/log.js';
 import { StatsCollector } from '../../../js/core/stats.js';
-import { faults } from '../../support/fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { loadFreshPouchDB, createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
@@ -20,8 +20,8 @@ import '../../support/virtual-time.mjs';
 /** @import { FetcherContext, FetchResult } from '../../../js/databases/common/downloader.js' */
 /** @import { Doc, RevisionRef } from '../../../js/protocol/types.js' */
 /** @import { Options } from '../../../js/public-types.js' */
-/** @import { Database } from '../../support/fake-couchdb/database.mjs' */
-/** @import { FakeCouchDBOptions } from '../../support/fake-couchdb/index.mjs' */
+/** @import { Database } from '../../../tools/servers/fake-couchdb/database.mjs' */
+/** @import { FakeCouchDBOptions } from '../../../tools/servers/fake-couchdb/index.mjs' */
 
 /** @typedef {FetcherContext & { source: CouchDatabase, signal: AbortSignal }} FetcherOptions */
 

@@ -2,7 +2,7 @@
 // pulls from.
 
 import assert from 'node:assert/strict';
-import { startFakeCouchDB } from '../../support/fake-couchdb/index.mjs';
+import { startFakeCouchDB } from '../../../tools/servers/fake-couchdb/index.mjs';
 
 const NOTE_COUNT = 40;
 

@@ -2,7 +2,7 @@
 
 import { posix } from 'node:path';
 import { finished } from 'node:stream/promises';
-import { faults } from '../fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 
 const RESET_IN_BODY = 'reset in body';
 
@@ -36,7 +36,7 @@ export function resetInBody(afterBytes) {
   return { ...faults.truncate(afterBytes, { reset: true }), name: RESET_IN_BODY };
 }
 
-/** @param {import('../fake-couchdb/request-log.mjs').LogEntry} entry */
+/** @param {import('../../../tools/servers/fake-couchdb/request-log.mjs').LogEntry} entry */
 export function isResetInBody({ fault }) {
   return fault === RESET_IN_BODY;
 }
@@ -115,7 +115,7 @@ export class Gateway {
 
   /**
    * @param {any} deployment
-   * @param {import('../fake-couchdb/index.mjs').FakeCouchDB} couch
+   * @param {import('../../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} couch
    */
   constructor(deployment, couch) {
     this.#deployment = deployment;

@@ -3,7 +3,7 @@
 
 import { Agent } from 'node:http';
 import { Duplex } from 'node:stream';
-import { Link } from '../../../scripts/lib/link.mjs';
+import { Link } from '../../../tools/servers/link.mjs';
 
 /** The header with the time of the call of `fetch`, which shows whose request it is. */
 export const SENT_AT_HEADER = 'x-sent-at';

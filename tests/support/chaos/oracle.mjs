@@ -317,7 +317,7 @@ export class Oracle {
     if (this.#wasRestored) this.#canDetectRestore = false;
   }
 
-  /** @param {import('../fake-couchdb/database.mjs').Database} replaced */
+  /** @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} replaced */
   recordRestore(replaced) {
     const before = new RemoteReplica(replaced);
     this.#replacedDatabases.push(before);

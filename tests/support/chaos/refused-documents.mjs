@@ -1,10 +1,10 @@
 // Invariant 17: a lasting failure is reported, and what is sent until then is bounded. The fault is
 // a server that refuses some documents, while it slowly serves all others.
 
-import { faults } from '../fake-couchdb/index.mjs';
+import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { sleep } from './runtime.mjs';
 
-/** @import { LogEntry } from '../fake-couchdb/request-log.mjs' */
+/** @import { LogEntry } from '../../../tools/servers/fake-couchdb/request-log.mjs' */
 /** @import { Direction, Oracle } from './oracle.mjs' */
 
 /**
@@ -36,7 +36,7 @@ const MAX_ONE_SHOT_UPLOADS = 60;
  *
  * @param {{ direction: Direction, status: number, durationMs: number }} step
  * @param {(request: LogEntry, refusal: Refusal) => void} onRefusal
- * @returns {import('../fake-couchdb/faults.mjs').Fault[]}
+ * @returns {import('../../../tools/servers/fake-couchdb/faults.mjs').Fault[]}
  */
 export function createRefusalFaults({ direction, status, durationMs }, onRefusal) {
   const endsAt = Date.now() + durationMs;

@@ -3,7 +3,7 @@
 
 import PouchDB from 'pouchdb';
 import memory from 'pouchdb-adapter-memory';
-import { getUncompressedBytes } from '../fake-couchdb/attachments.mjs';
+import { getUncompressedBytes } from '../../../tools/servers/fake-couchdb/attachments.mjs';
 
 PouchDB.plugin(memory);
 
@@ -156,7 +156,7 @@ export class LocalReplica {
 export class RemoteReplica {
   #database;
 
-  /** @param {import('../fake-couchdb/database.mjs').Database} database */
+  /** @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database */
   constructor(database) {
     this.#database = database;
   }

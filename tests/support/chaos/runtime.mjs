@@ -7,7 +7,7 @@ import { gunzipSync } from 'node:zlib';
 import FakeTimers from '@sinonjs/fake-timers';
 import { uniformFloat64 } from 'pure-rand/distribution/uniformFloat64';
 import { mersenne } from 'pure-rand/generator/mersenne';
-import { concat, gzip } from '../fake-couchdb/bytes.mjs';
+import { concat, gzip } from '../../../tools/servers/fake-couchdb/bytes.mjs';
 
 /**
  * The number of event loop turns without a timer after which a busy loop is assumed. Reading 10,000

@@ -5,7 +5,7 @@
 // The first value of every choice is the simplest, because fast-check shrinks toward it.
 
 import fc from 'fast-check';
-import { STALENESS_KINDS } from '../fake-couchdb/index.mjs';
+import { STALENESS_KINDS } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { FILTERS } from './filters.mjs';
 import { ERROR_ROWS, GZIP_FAULTS, REQUEST_FAULTS } from './gateway.mjs';
 import { REFUSED_PREFIX } from './refused-documents.mjs';

@@ -2,7 +2,7 @@
 
 import { EventEmitter } from 'node:events';
 import { createServer } from 'node:http';
-import { FakeCouchDB, faults, StaleNode } from '../fake-couchdb/index.mjs';
+import { FakeCouchDB, faults, StaleNode } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { FILTER_DESIGN_DOC } from './filters.mjs';
 import {
   ERROR_ROWS,
@@ -35,7 +35,7 @@ const QUORUM_PROBE_BYTES = 60;
  */
 const CHECKPOINT_RACE_MS = 1000;
 
-/** @typedef {import('../fake-couchdb/database.mjs').Database} Database */
+/** @typedef {import('../../../tools/servers/fake-couchdb/database.mjs').Database} Database */
 /** @typedef {import('./refused-documents.mjs').Refusal} Refusal */
 
 /**

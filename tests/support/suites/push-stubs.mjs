@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { waitUntil } from '../../../scripts/lib/cluster/wait-until.mjs';
+import { waitUntil } from '../../../tools/servers/cluster/wait-until.mjs';
 import { makeReplicatedDoc, makeRev } from '../fixtures.mjs';
 import { getPouchVariants } from '../parity.mjs';
 import { createLocalDb } from '../pouchdb.mjs';

@@ -3,8 +3,8 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { installCondaPackage, ToolUnavailableError } from './conda.mjs';
-import { CliError } from './run.mjs';
+import { installCondaPackage, ToolUnavailableError } from '../../scripts/lib/conda.mjs';
+import { CliError } from '../../scripts/lib/run.mjs';
 import { startServerProcess } from './server-process.mjs';
 
 /** The newest CouchDB version that conda-forge provides. */

@@ -2,29 +2,29 @@
 // compare` measures. Without a URL, it uses fake servers that have one problem each. It requires a
 // build and an otherwise idle machine.
 //
-// Usage: node tools/bench/doctor.mjs [SCENARIO | URL [DOCTOR_OPTIONS]]
+// Usage: node tests/tools/doctor-accuracy.mjs [SCENARIO | URL [DOCTOR_OPTIONS]]
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { startLink } from '../../scripts/lib/link.mjs';
+import { startLink } from '../../tools/servers/link.mjs';
 import {
   addSlowFilter,
   disableKeepAlive,
   makeEditedDocs,
   makeTombstones,
   simulateCluster,
-} from '../../tests/support/degraded-servers.mjs';
-import { startFakeCouchDB } from '../../tests/support/fake-couchdb/index.mjs';
-import { makeDocs } from '../../tests/support/fixtures.mjs';
-import { formatTable } from '../demo/terminal.mjs';
-import { formatSeconds } from '../shared/format.js';
-import { median } from '../shared/statistics.js';
-import { VARIANT_NAMES } from '../shared/variants.js';
+} from '../support/degraded-servers.mjs';
+import { startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
+import { makeDocs } from '../support/fixtures.mjs';
+import { formatTable } from '../../tools/demo/terminal.mjs';
+import { formatSeconds } from '../../tools/shared/format.js';
+import { median } from '../../tools/shared/statistics.js';
+import { VARIANT_NAMES } from '../../tools/shared/variants.js';
 
 /** Predictions and measurements per scenario. The table shows their medians. */
 const ROUNDS = 3;
 
-const DOCTOR_BIN = fileURLToPath(new URL('../doctor/bin.js', import.meta.url));
+const DOCTOR_BIN = fileURLToPath(new URL('../../tools/doctor/bin.js', import.meta.url));
 
 /**
  * @typedef {object} Scenario

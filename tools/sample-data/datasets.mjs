@@ -1,8 +1,8 @@
 // The benchmark's documents. The same dependencies always produce the same documents and revisions.
 import { createHash } from 'node:crypto';
-import { readSampleText, sliceText } from '../demo/sample-notes.mjs';
+import { readSampleText, sliceText } from './sample-notes.mjs';
 
-/** @typedef {import('../demo/sample-notes.mjs').Leaf} Leaf */
+/** @typedef {import('./sample-notes.mjs').Leaf} Leaf */
 
 /** Characters of text in a note. */
 const NOTE_LENGTH = 1000;

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { CliError } from './run.mjs';
+import { CliError } from '../../scripts/lib/run.mjs';
 
 /** Maximum time to wait for the server to become ready, in milliseconds. */
 const START_TIMEOUT_MS = 120_000;

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { installCondaPackage } from './conda.mjs';
+import { installCondaPackage } from '../../scripts/lib/conda.mjs';
 import { findFreePort } from './free-port.mjs';
 import { startServerProcess } from './server-process.mjs';
 
@@ -18,7 +18,7 @@ import { startServerProcess } from './server-process.mjs';
 
 /**
  * @returns {Promise<string>} The conda environment that has nginx and openssl.
- * @throws {import('./conda.mjs').ToolUnavailableError} If nginx cannot be installed.
+ * @throws {import('../../scripts/lib/conda.mjs').ToolUnavailableError} If nginx cannot be installed.
  */
 export function installNginx() {
   return installCondaPackage('nginx', '1.30');

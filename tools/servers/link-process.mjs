@@ -1,10 +1,10 @@
 // Runs the simulated link in a child process, where no other work can delay its timers. A new
 // connection costs a round trip.
 import { fileURLToPath } from 'node:url';
-import { startLink } from '../../scripts/lib/link.mjs';
+import { startLink } from './link.mjs';
 import { serveParent, startChild } from '../shared/child-process.js';
 
-/** @typedef {import('../../scripts/lib/link.mjs').LinkLimits} LinkLimits */
+/** @typedef {import('./link.mjs').LinkLimits} LinkLimits */
 
 /**
  * @typedef {object} Traffic
@@ -41,7 +41,7 @@ export async function startLinkProcess({ host, port }) {
 function serveLink() {
   /** @type {LinkLimits} */
   const limits = {};
-  /** @type {import('../../scripts/lib/link.mjs').Exchange[]} */
+  /** @type {import('./link.mjs').Exchange[]} */
   let exchanges;
 
   serveParent({
