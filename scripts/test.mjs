@@ -4,7 +4,6 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { basename, join, resolve } from 'node:path';
-import { SLOW_FILES } from '../tests/slow-files.mjs';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
 import {
@@ -256,7 +255,7 @@ function isQuick(file) {
 
 /** @param {string} file A path relative to the repository root. */
 function isSlow(file) {
-  return SLOW_FILES.some((name) => file === join('tests', `${name}.test.mjs`));
+  return file.endsWith('.slow.test.mjs');
 }
 
 /** @param {string} file A path relative to the repository root. */

@@ -2,12 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { root } from '../../scripts/lib/run.mjs';
-import { SLOW_FILES } from '../slow-files.mjs';
 
 /** Runs scripts/test.mjs on a machine without Firefox. */
 function runTests(args, env) {
@@ -47,12 +46,8 @@ test('prints failures and crashes, and skips no suite in CI', (t) => {
   assert.match(stdout, /\n0 of 3 suites passed in \d+ s\. FAILED: firefox, .+\n$/);
 });
 
-test('every slow file exists, and none is the test of an invariant', () => {
+test('no test of an invariant is left out as slow', () => {
   const sections = readFileSync(join(root, 'ARCHITECTURE.md'), 'utf8').split('\n## ');
   const invariants = sections.find((section) => section.startsWith('Invariants'));
-  for (const name of SLOW_FILES) {
-    const file = `tests/${name}.test.mjs`;
-    assert.ok(existsSync(join(root, file)), `${file} does not exist`);
-    assert.ok(!invariants.includes(file), `${file} must run by default`);
-  }
+  assert.doesNotMatch(invariants, /\.slow\.test\.mjs/);
 });

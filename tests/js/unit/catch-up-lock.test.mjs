@@ -1,5 +1,5 @@
 // Tests when a waiting tab steals the catch-up lock, and when it may use the holder's checkpoint.
-// tests/browser/catch-up-lock.test.mjs covers the same module with real tabs.
+// tests/browser/catch-up-lock.slow.test.mjs covers the same module with real tabs.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,4 @@
-// The child process for runner.test.mjs.
+// The child process for shared.test.mjs.
 import { serveParent } from '../../../tools/shared/child-process.js';
 
 serveParent({

@@ -1,4 +1,4 @@
-// An app with zone.js, for zones.test.mjs. Like Angular's `NgZone`, its zone observes which timers
+// An app with zone.js, for zones.slow.test.mjs. Like Angular's `NgZone`, its zone observes which timers
 // are pending in it. The page loads zone.js, PouchDB and the plugin before this script.
 
 const { Zone, PouchDB: Database } = /** @type {any} */ (globalThis);

@@ -1,5 +1,5 @@
 // Tests the downloader of the planned route against a server with faults. Complete replications are
-// compared in parity/fetcher-parity.test.mjs.
+// compared in parity/fetcher-parity.slow.test.mjs.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';

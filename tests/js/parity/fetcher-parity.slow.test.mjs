@@ -145,7 +145,7 @@ for (const { name, when, action, errorCode } of PERMANENT_FAULTS) {
     const [wasmPull, fallbackPull] = await runBothPulls({ sourceDocs, serverFaults });
 
     assertSameDatabase(wasmPull.targetSnapshot, fallbackPull.targetSnapshot, TARGETS_LABEL);
-    // The plain route passes on PouchDB's errors, which errors.test.mjs compares.
+    // The plain route passes on PouchDB's errors, which errors.slow.test.mjs compares.
     const { error: plannedError, ...planned } = wasmPull.reported;
     const { error: plainError, ...plain } = fallbackPull.reported;
     // Only the planned route tries further documents then, and it reports the first failure before.

@@ -3,7 +3,7 @@
 //
 // To run some cells, and print the requests of both replicators:
 //
-//   TIMELINE=1 node --test --test-name-pattern='pull of photos, 2 MB/s' tests/js/load/link-grid.test.mjs
+//   TIMELINE=1 node --test --test-name-pattern='pull of photos, 2 MB/s' tests/js/load/link-grid.slow.test.mjs
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
