@@ -20,6 +20,16 @@ const UNRELIABLE_GLOBALS = ['crypto', 'structuredClone'];
 /** Caught errors have the type `unknown`, and must be passed on to the app unchanged. */
 const ALLOW_UNKNOWN_ERRORS = { allowThrowingAny: false, allowThrowingUnknown: true };
 
+const NO_IMPORT_FROM_TESTS = {
+  regex: '^\\..*/tests/',
+  message: 'What the tests share with other code belongs in tools/, such as in tools/servers/.',
+};
+
+const NO_IMPORT_FROM_BENCH_OR_DEMO = {
+  regex: '^\\..*/(bench|demo)/',
+  message: 'What several tools need belongs in tools/servers/, sample-data/ or shared/.',
+};
+
 /**
  * Apps may compile their dependencies with the `loose` mode of Babel or SWC. It turns `[...set]`
  * into `[].concat(set)`, which fails silently.
@@ -115,6 +125,19 @@ export default defineConfig(
   {
     files: ['scripts/**', 'tests/**', 'tools/**'],
     languageOptions: { globals: globals.node },
+  },
+  {
+    files: ['scripts/**', 'www/**'],
+    rules: { 'no-restricted-imports': ['error', { patterns: [NO_IMPORT_FROM_TESTS] }] },
+  },
+  {
+    files: ['tools/**'],
+    rules: {
+      'no-restricted-imports': [
+        'error',
+        { patterns: [NO_IMPORT_FROM_TESTS, NO_IMPORT_FROM_BENCH_OR_DEMO] },
+      ],
+    },
   },
   {
     // These files contain code that runs in a browser page.
