@@ -27,7 +27,7 @@ import { mergeResults } from '../databases/common/fetch-results.js';
 import type { Downloader, FetchJob, FetchResult, Refresh } from '../databases/common/downloader.js';
 import { Notifier, throwIfAborted } from '../util/async.js';
 import type { TransferContext } from './context.js';
-import { CurrentLeaves } from './current-leaves.js';
+import { CurrentLeaves } from '../databases/pouch/current-leaves.js';
 import type { DeferredQueue, DeferredRevision } from './deferred-queue.js';
 import type { Stages } from './stages.js';
 import type { WriteResult } from './writer.js';

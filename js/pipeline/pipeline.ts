@@ -1,7 +1,7 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
-import type { FeedDeferral } from '../databases/pouch/feed-deferral.js';
+import type { FeedDeferral } from '../replication/feed-deferral.js';
 import type { Interruption } from '../databases/couch/feed/couch-changes-reader.js';
 import { openFeed } from '../databases/common/open-feed.js';
 import { FIRST_PAGE_ROWS } from '../databases/couch/feed/page-sizer.js';
@@ -19,7 +19,7 @@ import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOf, toChange } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, FeedRow, RawFeedRow, Seq } from '../protocol/types.js';
-import type { FeedLogin } from '../databases/couch/feed/feed-login.js';
+import type { FeedLogin } from '../databases/common/feed-login.js';
 import {
   awaitLater,
   createDeferred,
@@ -30,7 +30,7 @@ import {
 } from '../util/async.js';
 import { Batch } from './batch.js';
 import type { TransferContext } from './context.js';
-import { CurrentLeaves } from './current-leaves.js';
+import { CurrentLeaves } from '../databases/pouch/current-leaves.js';
 import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
 import { FailureRun } from './failure-run.js';

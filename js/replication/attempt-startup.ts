@@ -20,7 +20,7 @@ import { RevisionSet } from '../protocol/revision-set.js';
 import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { isPlainRemote } from '../databases/open.js';
-import { FeedLogin } from '../databases/couch/feed/feed-login.js';
+import { FeedLogin } from '../databases/common/feed-login.js';
 import { UploadObserver } from '../pending/upload-observer.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../pending/scope.js';
 import {

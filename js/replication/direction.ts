@@ -1,5 +1,5 @@
 // The state of one direction of a replication that outlives its attempts.
-import type { FeedDeferral } from '../databases/pouch/feed-deferral.js';
+import type { FeedDeferral } from './feed-deferral.js';
 import { isPlainRemote, type Database } from '../databases/open.js';
 import { builtinReadSize } from '../core/options.js';
 import type { TransferContext } from '../pipeline/context.js';

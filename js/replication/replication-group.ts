@@ -1,6 +1,6 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, the knowledge about the server, and the status.
-import { FeedDeferral } from '../databases/pouch/feed-deferral.js';
+import { FeedDeferral } from './feed-deferral.js';
 import { openDatabase, isLocal, usableDatabaseOf, type Database } from '../databases/open.js';
 import { Log } from '../core/log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';

@@ -7,7 +7,7 @@ import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/me
 import type { DatabaseInfo, Doc, RevisionRef } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import type { StatsCollector } from '../../core/stats.js';
-import type { Capabilities } from '../couch/capabilities.js';
+import type { Capabilities } from '../couch/server/capabilities.js';
 import type { WriteTally } from './write-tally.js';
 
 /** The settings of one direction of a replication. */

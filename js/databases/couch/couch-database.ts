@@ -62,7 +62,7 @@ import { getProperty, isRecord } from '../../util/guards.js';
 import { canonicalUrl, hasMalformedCredentials, originOf, redactedUrl } from '../../util/url.js';
 import { maxBufferBytesOf } from '../common/read-sizer.js';
 import { BaseDatabase, type CheckpointRetryOptions } from '../database.js';
-import { Capabilities } from './capabilities.js';
+import { Capabilities } from './server/capabilities.js';
 import { PartialDownloads } from './attachments/partial-downloads.js';
 import { SharedDownloads } from './attachments/shared-downloads.js';
 import { Job } from './job.js';

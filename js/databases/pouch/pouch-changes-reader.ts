@@ -15,7 +15,7 @@ import { isSeq, seqNumber } from '../../protocol/sequences.js';
 import type { FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../../util/async.js';
 import { canonicalUrl } from '../../util/url.js';
-import type { FeedDeferral } from './feed-deferral.js';
+import type { FeedDeferral } from '../../replication/feed-deferral.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import { lateEventWaitMs, readFeed } from '../common/read-feed.js';
 import type { FeedPage, ChangesReader, ReaderOptions } from '../common/changes-reader.js';

@@ -50,7 +50,7 @@ import { ChangeBuffer } from './change-buffer.js';
 import { PageSizer } from './page-sizer.js';
 import { RepeatedStart } from './repeated-start.js';
 import type { FeedPage, ChangesReader, ReaderOptions } from '../../common/changes-reader.js';
-import type { FeedLogin } from './feed-login.js';
+import type { FeedLogin } from '../../common/feed-login.js';
 
 /** Tries of a page before the feed fails. The last ones use PouchDB's request. */
 const MAX_PAGE_TRIES = 4;

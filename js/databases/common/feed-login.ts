@@ -1,6 +1,6 @@
 // Lets the first request for a feed show that a password is valid, in place of PouchDB's `GET /db`.
 // No other request may be sent until then, because each would count as a failed login.
-import { cancelledError, createDeferred, onAbort } from '../../../util/async.js';
+import { cancelledError, createDeferred, onAbort } from '../../util/async.js';
 
 export class FeedLogin {
   readonly #outcome = createDeferred<{ error: unknown } | undefined>();

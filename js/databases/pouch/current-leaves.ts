@@ -4,20 +4,17 @@
 //
 // Unlike in PouchDB, the new leaf has to pass the filter, because the edit may have made it private.
 import pMap from 'p-map';
-import { PageQuery } from '../databases/pouch/page-query.js';
-import {
-  MAX_CONCURRENT_TREE_READS,
-  type PouchDatabase,
-} from '../databases/pouch/pouch-database.js';
-import { missingOf, toResult } from '../databases/common/fetch-results.js';
-import type { FetchResult, Undelivered } from '../databases/common/downloader.js';
-import { BUILTIN_BATCH_SIZE } from '../core/options.js';
-import { matchByDocument } from '../protocol/bulk-get.js';
-import { createChangeFilter, toChangesOptions, type FeedOptions } from '../protocol/changes.js';
-import { RevisionSet } from '../protocol/revision-set.js';
-import { leavesOf, revisionKey, revisionOf } from '../protocol/revisions.js';
-import { seqNumber } from '../protocol/sequences.js';
-import type { RevisionRef, Seq } from '../protocol/types.js';
+import { PageQuery } from './page-query.js';
+import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from './pouch-database.js';
+import { missingOf, toResult } from '../common/fetch-results.js';
+import type { FetchResult, Undelivered } from '../common/downloader.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { matchByDocument } from '../../protocol/bulk-get.js';
+import { createChangeFilter, toChangesOptions, type FeedOptions } from '../../protocol/changes.js';
+import { RevisionSet } from '../../protocol/revision-set.js';
+import { leavesOf, revisionKey, revisionOf } from '../../protocol/revisions.js';
+import { seqNumber } from '../../protocol/sequences.js';
+import type { RevisionRef, Seq } from '../../protocol/types.js';
 
 /** Reads of a leaf that is replaced again each time. */
 const MAX_READ_TRIES = 5;
