@@ -63,6 +63,14 @@ export default {
       from: { path: '^js/databases/(couch|pouch)/' },
       to: { path: '^js/databases/(couch|pouch)/', pathNot: '^js/databases/$1/' },
     },
+    {
+      name: 'only-the-database-interface',
+      comment:
+        'This code works with any database. What it needs belongs in js/databases/database.ts.',
+      severity: 'error',
+      from: { path: '^js/(pipeline/|databases/common/|databases/database\\.ts$)' },
+      to: { path: '^js/databases/(couch/|pouch/|open\\.ts$)' },
+    },
     ...layerRules,
   ],
   options: {

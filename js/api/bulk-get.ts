@@ -2,8 +2,8 @@
 //
 // For a server, the engine plans the requests. If it is unavailable or gives up on any entry, the
 // whole list is requested at once, as by PouchDB.
-import { openDatabase } from '../databases/open.js';
-import type { CouchDatabase } from '../databases/couch/couch-database.js';
+import { openDatabase, serverOf } from '../databases/open.js';
+import type { Server } from '../databases/couch/server/server.js';
 import { isWrongPassword } from '../core/errors.js';
 import {
   groupConsecutive,
@@ -42,7 +42,7 @@ async function tryEngine(
   detectBuild(db.constructor);
   const database = await openDatabase(db, { stats, log: new Log() });
   try {
-    const source = database.server;
+    const source = serverOf(database);
     if (!source || !canUseEngine(source)) return undefined;
     return await request(source, query, stats);
   } finally {
@@ -50,14 +50,14 @@ async function tryEngine(
   }
 }
 
-function canUseEngine(source: CouchDatabase): boolean {
+function canUseEngine(source: Server): boolean {
   const { pouch } = source;
   if (pouch._closed || pouch._destroyed) return false;
   return !isWrapped(pouch, 'bulkGet');
 }
 
 async function request(
-  source: CouchDatabase,
+  source: Server,
   query: BulkGetQuery,
   stats: StatsCollector,
 ): Promise<BulkGetResponse | undefined> {

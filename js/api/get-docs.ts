@@ -3,13 +3,12 @@
 // The engine downloads what it can. Every other revision is read with `bulkGet`, as by `getDocs` in
 // pouchdb-replication, so that the same rows decide about `ok`.
 import pMap from 'p-map';
-import { hasRevisionTrees, withDatabase } from '../databases/open.js';
+import { serverOf, withDatabase } from '../databases/open.js';
 import { PouchDownloader } from '../databases/pouch/pouch-downloader.js';
-import { MAX_CONCURRENT_TREE_READS, PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { MAX_CONCURRENT_TREE_READS } from '../databases/pouch/pouch-source.js';
 import { RemotePouchDatabase } from '../databases/pouch/remote-pouch-database.js';
-import { CouchDownloader } from '../databases/couch/documents/couch-downloader.js';
-import { CouchDatabase } from '../databases/couch/couch-database.js';
-import type { FetcherContext } from '../databases/common/downloader.js';
+import type { Database, DownloadContext } from '../databases/database.js';
 import { inspectError, revisionError } from '../core/errors.js';
 import { Log } from '../core/log.js';
 import { detectBuild } from '../pouchdb-internals/detect-build.js';
@@ -30,7 +29,7 @@ interface CancellationState {
   cancelled?: boolean;
 }
 
-interface CallContext extends Omit<FetcherContext, 'source'> {
+interface CallContext extends DownloadContext {
   state: CancellationState;
   /** Aborts when the call has ended. */
   signal: AbortSignal;
@@ -55,9 +54,9 @@ export async function getDocs(
   const context = { target, pluginOptions: {}, stats, log, state, signal: controller.signal };
   try {
     return await withDatabase(sourceDb, { stats, log }, (source) =>
-      source instanceof CouchDatabase
-        ? fetchPlanned(source, revisions, context)
-        : fetchPlain(source, revisions, context),
+      source instanceof PouchDatabase
+        ? fetchPlain(source, revisions, context)
+        : fetchPlanned(source, revisions, context),
     );
   } finally {
     controller.abort();
@@ -65,13 +64,13 @@ export async function getDocs(
 }
 
 async function fetchPlanned(
-  source: CouchDatabase,
+  source: Database,
   revisions: RevisionRef[],
   context: CallContext,
 ): Promise<GetDocsResult> {
   const { state, signal, log } = context;
   source.assertOpen();
-  const downloader = new CouchDownloader({ ...context, source }, { signal, readsLatest: true });
+  const downloader = source.createDownloader(context, { signal, readsLatest: true });
   const job = downloader.enqueue(revisions);
   const docs: Doc[] = [];
   const undelivered: RevisionRef[] = [];
@@ -91,10 +90,10 @@ async function fetchPlanned(
 }
 
 /** Without `_bulk_get`, PouchDB also turns the failed request for a document into a row. */
-function mayBeErrorRow({ capabilities }: CouchDatabase, error: Error): boolean {
+function mayBeErrorRow(source: Database, error: Error): boolean {
   const { code } = inspectError(error);
   if (code === 'fast_sync_attachment') return false;
-  return code === 'fast_sync_row' || !capabilities.hasServedBulkGet;
+  return code === 'fast_sync_row' || !serverOf(source)?.capabilities.hasServedBulkGet;
 }
 
 async function fetchPlain(
@@ -119,7 +118,7 @@ async function readLatest(
   revisions: RevisionRef[],
 ): Promise<BulkGetResult[]> {
   if (source.isRemote) return source.readRevisions(revisions);
-  const docs = hasRevisionTrees(source) ? await replaceStemmed(source, revisions) : revisions;
+  const docs = source.revisionTrees ? await replaceStemmed(source, revisions) : revisions;
   // A local `bulkGet` without documents never settles.
   if (docs.length === 0) return [];
   const query = { docs, revs: true, latest: true };

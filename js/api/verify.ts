@@ -1,6 +1,7 @@
 // Implements `verify()`, which finds the exact difference between a local and a remote database.
 // index.ts documents it.
-import { withDatabase, type Database } from '../databases/open.js';
+import { withDatabase } from '../databases/open.js';
+import type { Database } from '../databases/database.js';
 import { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { hasWriteQuorum } from '../databases/common/write-quorum.js';
 import { Log } from '../core/log.js';

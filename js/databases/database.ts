@@ -1,6 +1,18 @@
-// The interface of a database. The defaults go through the app's PouchDB instance, and CouchDatabase
-// overrides them with the plugin's own requests.
+// The interface of a database, which is all that the pipeline knows of one. couch/ implements it
+// with the plugin's own requests, and pouch/ with the methods of the app's PouchDB instance. open.ts
+// chooses between them. The defaults here are for a database without the ability in question.
 import { RestartRequiredError } from '../core/errors.js';
+import type { LackingFiles } from '../core/progress.js';
+import type { PageParams } from '../protocol/changes.js';
+import { seqNumber } from '../protocol/sequences.js';
+import type { First } from '../public-types.js';
+import type { ChangesReader, FeedOptions } from './common/changes-reader.js';
+import type {
+  Downloader,
+  DownloaderOptions,
+  EditFollower,
+  EditFollowerOptions,
+} from './common/downloader.js';
 import type { OutageDetector } from '../http/outage-detector.js';
 import type { RetryOptions } from '../http/retry.js';
 import type { Log } from '../core/log.js';
@@ -21,27 +33,38 @@ import type {
   Attachment,
   DatabaseInfo,
   Doc,
+  DocLeaves,
   NewDoc,
+  RevisionRef,
   RevsDiff,
   RevsDiffRequest,
   Seq,
 } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
-import type { TransferSettings, WriteFunction } from './common/transfer.js';
+import type { TransferSettings, WriteFunction, WriteRequest } from './common/transfer.js';
 
 export type CheckpointRetryOptions = Omit<RetryOptions, 'log' | 'outages'>;
 
-export abstract class BaseDatabase {
+export interface DownloadContext extends Omit<TransferSettings, 'options'> {
+  /** The database that the documents are for. Attachments that it has are not downloaded. */
+  target: Database;
+}
+
+/** What a database can tell if it shows the whole history of its documents. */
+export interface RevisionTrees {
+  /** Whether the database has a descendant of the revision. */
+  hasDescendant(revision: RevisionRef): Promise<boolean>;
+  /** Takes the place of `latest=true`, with which a server is asked. */
+  followEdits(options: EditFollowerOptions): EditFollower;
+}
+
+export abstract class Database {
   /** The app's instance. */
   readonly pouch: PouchInstance;
   readonly log: Log;
   /** Also true for a remote adapter that is not known to be PouchDB's own. */
   abstract readonly isRemote: boolean;
-  /** Observes the plugin's own requests. `undefined` if it sends none. */
-  abstract readonly outages: OutageDetector | undefined;
-  /** The number of responses with status 202. See write-quorum.ts. */
-  abstract readonly quorumMissCount: number;
   #initialPurgeCount: number | undefined;
   #latestPurgeCount: number | undefined;
 
@@ -55,6 +78,23 @@ export abstract class BaseDatabase {
     return this.isRemote
       ? isBuiltinHttpMethod(this.pouch, name)
       : isBuiltinMethod(this.pouch, name);
+  }
+
+  // The connection
+
+  /** Observes the plugin's own requests. `undefined` if it sends none. */
+  get outages(): OutageDetector | undefined {
+    return undefined;
+  }
+
+  /** The number of responses with status 202. See write-quorum.ts. */
+  get quorumMissCount(): number {
+    return 0;
+  }
+
+  /** Whether callers have to wait for one request before the next, as nothing else limits them. */
+  get needsSequentialRequests(): boolean {
+    return false;
   }
 
   /** The number of failed requests, during any of which the server may have been restored. */
@@ -89,20 +129,31 @@ export abstract class BaseDatabase {
     if (this.isRemote && this.pouch._closed) throw new Error('database is closed');
   }
 
-  /** Prepares the connection, so that the first read of documents is faster. */
-  prepareReads(): void {}
-
   /** Rewrites an error of the plugin's own requests in place, before the app sees it. */
   async explainError(_error: unknown): Promise<void> {}
 
-  /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
-  get hasCustomFeed(): boolean {
-    return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
+  /** Settles like `download`, unless the database is found to be down before the signal aborts. */
+  rejectOnOutage<T>(download: Promise<T>, _signal: AbortSignal): Promise<T> {
+    return download;
   }
 
+  // Information
+
+  /** Returns the same value as PouchDB's `id()`. */
   abstract id(): Promise<string>;
+
+  /** False if that is unknown. */
+  isCouchDB(): Promise<boolean> {
+    return Promise.resolve(false);
+  }
+
   abstract info(): Promise<DatabaseInfo>;
-  abstract isCouchDB(): Promise<boolean>;
+
+  /** Returns the latest sequence. Only that of a local database is exact. */
+  async updateSeq(): Promise<number> {
+    const info = await this.info();
+    return seqNumber(info.update_seq);
+  }
 
   /** Like {@link info}, but may give up and return `undefined`. */
   optionalInfo(): Promise<DatabaseInfo | undefined> {
@@ -149,10 +200,58 @@ export abstract class BaseDatabase {
     }
   }
 
-  /** Settles like `download`, unless the database is found to be down before the signal aborts. */
-  rejectOnOutage<T>(download: Promise<T>, _signal: AbortSignal): Promise<T> {
-    return download;
+  /** `undefined` unless the database shows them, as every local adapter does. */
+  get revisionTrees(): RevisionTrees | undefined {
+    return undefined;
   }
+
+  // As a source
+
+  /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
+  get hasCustomFeed(): boolean {
+    return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
+  }
+
+  /** Returns a reader of the changes that pass the app's wrappers and the filter. */
+  abstract openFeed(options: FeedOptions): ChangesReader;
+
+  /**
+   * Requests rows with all leaves, without a filter or retries. The result is not validated.
+   *
+   * @param operation - What the request is for. Used in error messages.
+   */
+  abstract readFeedPage(page: PageParams, operation: string, signal: AbortSignal): Promise<unknown>;
+
+  /** Returns the documents that the `first` option selects, or `undefined` if it does not apply. */
+  listPriorityDocs(_first: First, _settings: TransferSettings): Promise<DocLeaves[] | undefined> {
+    return Promise.resolve(undefined);
+  }
+
+  /** Prepares the connection, so that the first read of documents is faster. */
+  prepareReads(): void {}
+
+  /** Returns what reads documents and their attachments, for one attempt. */
+  abstract createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader;
+
+  /**
+   * Requests a few revisions or their descendants, without retries. The result is that of `bulkGet`,
+   * and is not validated.
+   *
+   * @param operation - What the request is for. Used in error messages.
+   */
+  abstract readFromAllReplicas(revisions: RevisionRef[], operation: string): Promise<unknown>;
+
+  /**
+   * Reads a revision with attachment stubs, if that needs no request.
+   *
+   * @returns `undefined` if that fails, as after a compaction, or if the app's code may transform
+   *   what a replication reads.
+   */
+  readUntransformed(_revision: RevisionRef): Promise<Doc | undefined> {
+    return Promise.resolve(undefined);
+  }
+
+  // As a target
 
   /**
    * Compares revisions, without retries. A server gets one request.
@@ -185,6 +284,18 @@ export abstract class BaseDatabase {
     return unreadable ?? [];
   }
 
+  /**
+   * Returns the documents that `filesLast` defers, because their uploads would have large files.
+   *
+   * @param _request - The data of its attachments is not read yet.
+   */
+  findLargeUploads(_request: WriteRequest): Promise<Map<Doc, LackingFiles>> {
+    return Promise.resolve(new Map<Doc, LackingFiles>());
+  }
+
+  /** Lets the app's open indexes catch up with what was written. */
+  async waitForIndexes(): Promise<void> {}
+
   /** Like {@link createDiff}, for writes. Call the function through {@link wrapBulkDocs}. */
   abstract createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction;
 
@@ -202,6 +313,8 @@ export abstract class BaseDatabase {
 
   /** Writes documents only to see the status of the response. Does nothing if that is hidden. */
   async probeQuorum(_docs: NewDoc[]): Promise<void> {}
+
+  // Checkpoints
 
   /** Reads a checkpoint document. As with PouchDB's replicator, the app's wrappers see the call. */
   abstract getCheckpoint(id: string): Promise<Doc>;

@@ -1,5 +1,5 @@
-// Chooses the route of a PouchDB instance: CouchDatabase is the planned one, and PouchDatabase the
-// plain one.
+// Opens a PouchDB instance as a database, and chooses its route. The planned one needs a server, the
+// engine, and methods that are PouchDB's own. Everything else takes the plain one.
 import { loadEngine } from '../engine/load-engine.js';
 import { messageOf } from '../core/errors.js';
 import type { Log } from '../core/log.js';
@@ -7,13 +7,13 @@ import { getHttpOrigin } from '../pouchdb-internals/builtin-code.js';
 import type { PouchInstance } from '../pouchdb-internals/members.js';
 import type { Options } from '../public-types.js';
 import type { StatsCollector } from '../core/stats.js';
-import { findBypassedCode, CouchDatabase } from './couch/couch-database.js';
+import { CouchDatabase } from './couch/couch-database.js';
+import { findBypassedCode } from './couch/server/bypassed-code.js';
+import type { Server } from './couch/server/server.js';
+import type { Database } from './database.js';
 import { PouchDatabase } from './pouch/pouch-database.js';
 import { resolveEndpoint } from './common/private-adapter.js';
 import { RemotePouchDatabase } from './pouch/remote-pouch-database.js';
-
-/** Either implementation of the interface in database.ts. */
-export type Database = CouchDatabase | PouchDatabase;
 
 export interface OpenOptions {
   /** Counts the requests to a remote database. */
@@ -36,7 +36,7 @@ export async function openDatabase(pouch: PouchInstance, options: OpenOptions): 
   return new CouchDatabase({ pouch, origin, endpoint, pluginOptions, stats, log });
 }
 
-/** Returns the database, or its plain route if the planned one can no longer be used. */
+/** Returns the database, or a new one on the plain route if the planned one can no longer be used. */
 export function usableDatabaseOf(database: Database): Database {
   const { pouch, log, whyUnusable: reason } = database;
   return reason ? new RemotePouchDatabase(pouch, log, reason) : database;
@@ -59,6 +59,11 @@ export async function withDatabase<T>(
   return task(usableDatabaseOf(database));
 }
 
+/** Returns the connection of a database that is on the planned route. */
+export function serverOf(database: Database): Server | undefined {
+  return database instanceof CouchDatabase ? database.server : undefined;
+}
+
 /** Whether the database is a server on the plain route. */
 export function isPlainRemote(database: Database): database is RemotePouchDatabase {
   return database instanceof RemotePouchDatabase;
@@ -67,8 +72,4 @@ export function isPlainRemote(database: Database): database is RemotePouchDataba
 /** Whether the database is on this device. A {@link PouchDatabase} may be remote too. */
 export function isLocal(database: Database): database is PouchDatabase & { isRemote: false } {
   return !database.isRemote;
-}
-
-export function hasRevisionTrees(database: Database): database is PouchDatabase {
-  return database instanceof PouchDatabase && database.pouch._getRevisionTree !== undefined;
 }

@@ -98,7 +98,7 @@ class LeafComparison {
       stages: this.#stages,
       since,
       isDiffOnly: !repair,
-      maxTailReads: isPush ? MAX_TAIL_READS : Infinity,
+      feed: { maxTailReads: isPush ? MAX_TAIL_READS : Infinity },
       signal,
     });
   }

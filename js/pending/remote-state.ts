@@ -1,7 +1,8 @@
 // Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
 import { PageQuery } from '../databases/pouch/page-query.js';
-import { isLocal, type Database } from '../databases/open.js';
+import { isLocal } from '../databases/open.js';
+import type { Database } from '../databases/database.js';
 import { findLoss, type LossOptions } from '../databases/common/lost-revisions.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { cacheServer, loadCachedServer } from '../databases/pouch/server-cache.js';
@@ -18,6 +19,7 @@ import { PulledRevisions, type PulledPage } from './pulled-revisions.js';
 import { UploadRecordView } from './record-view.js';
 import { UploadRecordStore } from './record-store.js';
 import { scopeOf } from './scope.js';
+import { serverOf } from '../databases/open.js';
 
 /** If more are pulled before the push reads their changes, it compares them at once. */
 const MAX_RECENT_PULLS = 20_000;
@@ -254,7 +256,7 @@ export class RemoteState {
     const { local, remote } = this;
     const id = await remote.id();
     const isCouch = await remote.isCouchDB();
-    const usesPassword = remote.server?.usesPassword ?? false;
+    const usesPassword = serverOf(remote)?.usesPassword ?? false;
     const url = canonicalUrl(remote.pouch);
     try {
       return new UploadRecordStore(

@@ -1,7 +1,7 @@
 // One page of changes on its way to the target. Its diff and its documents are requested in
 // advance, so `diff()` and `fetch()` usually return at once.
 import type { ChangesPage } from '../databases/common/changes-reader.js';
-import type { Database } from '../databases/open.js';
+import type { Database } from '../databases/database.js';
 import { toLackingFiles } from '../databases/common/lacking-files.js';
 import type { Downloader, FetchJob, Undelivered } from '../databases/common/downloader.js';
 import { FastSyncError, isDenial } from '../core/errors.js';

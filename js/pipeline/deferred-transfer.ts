@@ -20,14 +20,11 @@ import { RevisionSet } from '../protocol/revision-set.js';
 import { descendsFrom, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef } from '../protocol/types.js';
-import { hasRevisionTrees } from '../databases/open.js';
-import { createDownloader } from '../databases/common/create-downloader.js';
 import { maxBufferBytesOf } from '../databases/common/read-sizer.js';
 import { mergeResults } from '../databases/common/fetch-results.js';
 import type { Downloader, FetchJob, FetchResult, Refresh } from '../databases/common/downloader.js';
 import { Notifier, throwIfAborted } from '../util/async.js';
 import type { TransferContext } from './context.js';
-import { CurrentLeaves } from '../databases/pouch/current-leaves.js';
 import type { DeferredQueue, DeferredRevision } from './deferred-queue.js';
 import type { Stages } from './stages.js';
 import type { WriteResult } from './writer.js';
@@ -79,7 +76,7 @@ export class DeferredTransfer {
     const { context, stages, signal } = options;
     this.#options = options;
     this.#queue = stages.retryQueue.deferred;
-    this.#downloader = createDownloader(context, {
+    this.#downloader = context.source.createDownloader(context, {
       isLowPriority: true,
       isNeeded: (revision, digest) => this.#isNeeded(revision, digest),
       signal,
@@ -173,10 +170,9 @@ export class DeferredTransfer {
   /** A local revision may have been edited or made private at any time since it was listed. */
   #createRefresh(group: DeferredRevision[]): Refresh | undefined {
     const { source, options } = this.#options.context;
-    if (!hasRevisionTrees(source)) return undefined;
     const startSeq = Math.min(...group.map(({ seq }) => seqNumber(seq)));
-    const leaves = new CurrentLeaves({ source, options, startSeq });
-    return (read) => leaves.refresh(read, startSeq);
+    const editFollower = source.revisionTrees?.followEdits({ options, startSeq });
+    return editFollower && ((read) => editFollower.refresh(read, startSeq));
   }
 
   /** A leaf may have failed, and a document may have got another leaf or a tombstone meanwhile. */
@@ -252,8 +248,7 @@ export class DeferredTransfer {
     const { target } = this.#options.context;
     const docs = [];
     for (const doc of fetched.docs) {
-      const hasDescendant =
-        hasRevisionTrees(target) && (await target.hasDescendant(revisionOf(doc)));
+      const hasDescendant = await target.revisionTrees?.hasDescendant(revisionOf(doc));
       if (!hasDescendant && !this.#wasRemoved(doc)) docs.push(doc);
     }
     return { ...fetched, docs };

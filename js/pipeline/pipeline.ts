@@ -1,15 +1,20 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
-import type { FeedDeferral } from '../replication/feed-deferral.js';
-import type { Interruption } from '../databases/couch/feed/couch-changes-reader.js';
-import { openFeed } from '../databases/common/open-feed.js';
-import { FIRST_PAGE_ROWS } from '../databases/couch/feed/page-sizer.js';
-import type { ChangesPage, ChangesReader, FeedPage } from '../databases/common/changes-reader.js';
-import { hasRevisionTrees, isLocal, isPlainRemote } from '../databases/open.js';
-import { createDownloader } from '../databases/common/create-downloader.js';
+import {
+  FIRST_PAGE_ROWS,
+  type ChangesPage,
+  type ChangesReader,
+  type FeedControls,
+  type FeedPage,
+} from '../databases/common/changes-reader.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
-import type { Downloader, FetchJob, FetchResult } from '../databases/common/downloader.js';
+import type {
+  Downloader,
+  EditFollower,
+  FetchJob,
+  FetchResult,
+} from '../databases/common/downloader.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { hasOpenIndex } from '../pouchdb-internals/indexes.js';
@@ -19,7 +24,6 @@ import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOf, toChange } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, FeedRow, RawFeedRow, Seq } from '../protocol/types.js';
-import type { FeedLogin } from '../databases/common/feed-login.js';
 import {
   awaitLater,
   createDeferred,
@@ -30,7 +34,6 @@ import {
 } from '../util/async.js';
 import { Batch } from './batch.js';
 import type { TransferContext } from './context.js';
-import { CurrentLeaves } from '../databases/pouch/current-leaves.js';
 import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
 import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
 import { FailureRun } from './failure-run.js';
@@ -60,16 +63,8 @@ export interface PipelineOptions {
   defersFiles?: boolean;
   prepareQuorumCheck?: DeferredTransferOptions['prepareQuorumCheck'];
   onDocumentFailed?: DeferredTransferOptions['onDocumentFailed'];
-  /** See `PouchReaderOptions`. */
-  maxTailReads?: number;
-  /** See `PouchReaderOptions`. */
-  feedDeferral?: FeedDeferral;
-  /** Is called as soon as the source has named a position, even if its page has to wait. */
-  onPosition?: (seq: Seq) => void;
-  /** See `CouchReaderOptions`. */
-  onReconnect?: (interruption: Interruption) => void;
-  /** See `CouchReaderOptions`. It fails with the feed. */
-  login?: FeedLogin;
+  /** Its `login` fails with the feed. */
+  feed?: FeedControls;
   /** Is called for each batch once its downloads, if it has any, are queued. */
   onPrefetch?: () => void;
   /** Stops all work. The pipeline holds connections and WebAssembly memory until it aborts. */
@@ -101,7 +96,7 @@ export class Pipeline {
   readonly #shortcuts: DiffShortcuts;
   readonly #failureRun = new FailureRun();
   /** Only for a local source. A server is asked with `latest=true` instead. */
-  #currentLeaves: CurrentLeaves | undefined;
+  #editFollower: EditFollower | undefined;
   /** Starts at the end of the feed, so that files do not compete with a backlog of notes. */
   #deferredTransfer: DeferredTransfer | undefined;
   /** Whether the latest batch that was taken had deferred revisions. */
@@ -134,7 +129,7 @@ export class Pipeline {
     this.#isLive = isLive(context.options);
     this.#processedSeq = options.since;
     const { isTargetEmpty } = hints;
-    this.#downloader = createDownloader(withoutFeedShare(context), {
+    this.#downloader = context.source.createDownloader(withoutFeedShare(context), {
       isTargetEmpty,
       defersFiles: options.defersFiles,
       signal,
@@ -208,7 +203,7 @@ export class Pipeline {
   /** Makes {@link nextBatch} throw `error` after the batches that are already prepared. */
   stopReading(error: unknown): void {
     this.#failure ??= { error };
-    this.#options.login?.fail(error);
+    this.#options.feed?.login?.fail(error);
     this.#produced.notifyAll();
   }
 
@@ -222,9 +217,9 @@ export class Pipeline {
   // Reading the feed
 
   #openFeed(): ChangesReader {
-    const { context, since, isDiffOnly, maxTailReads, onPosition, onReconnect } = this.#options;
-    return openFeed({
-      ...context,
+    const { context, since, isDiffOnly, feed } = this.#options;
+    return context.source.openFeed({
+      ...feed,
       changesOptions: toChangesOptions(context.options),
       since,
       // Without documents, small batches would only cost requests.
@@ -233,23 +228,21 @@ export class Pipeline {
       hurriesFirstRows: !context.target.isRemote,
       startsSmall: context.target.isRemote && !isDiffOnly,
       maxQueryRows: builtinReadSize(context.options.batch_size),
-      maxTailReads,
-      feedDeferral: this.#options.feedDeferral,
       filter: this.#filter,
       onLateRow: (row) => this.#queueLateRow(row),
-      onPosition,
-      onReconnect,
-      login: this.#options.login,
+      stats: context.stats,
+      log: context.log,
       signal: this.#signal,
     });
   }
 
   async #readFeed(): Promise<void> {
     const { source, target, options } = this.#context;
-    if (hasRevisionTrees(source)) {
+    const { revisionTrees } = source;
+    if (revisionTrees) {
       const startSeq = await source.updateSeq();
       const onReplaced = (seq: number) => this.#shortcuts.compareUpTo(seq);
-      this.#currentLeaves = new CurrentLeaves({ source, options, startSeq, onReplaced });
+      this.#editFollower = revisionTrees.followEdits({ options, startSeq, onReplaced });
     }
     let isCaughtUp = false;
     let isFirstBatch = true;
@@ -281,7 +274,7 @@ export class Pipeline {
       if (earlierBatches) await earlierBatches;
       if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
-        if (isLocal(target)) await target.indexPause.wait();
+        await target.waitForIndexes();
       }
       // Deletions give an index nothing to show, so the next batch counts as the first.
       const hasOnlyDeletions = page.changes.every(({ row }) => row.deleted);
@@ -338,7 +331,7 @@ export class Pipeline {
   async #letEchoesAccumulate({ changes: echoes, lastSeq }: FeedPage): Promise<void> {
     const { source } = this.#context;
     const hasFewEchoes = echoes.length > 0 && echoes.length < BUILTIN_BATCH_SIZE;
-    if (!hasFewEchoes || !isLocal(source)) return;
+    if (!hasFewEchoes || source.isRemote) return;
     const unreadCount = (await source.updateSeq()) - seqNumber(lastSeq);
     if (unreadCount >= BUILTIN_BATCH_SIZE) await sleep(ECHO_DELAY_MS, this.#signal);
   }
@@ -396,8 +389,7 @@ export class Pipeline {
     // Until earlier batches with the same documents are written, their revisions would still be
     // reported as missing, and would be fetched twice.
     const earlierBatches = this.#waitForBatchesWith(changes);
-    // On the plain route, nothing else limits parallel diffs.
-    return isPlainRemote(target)
+    return target.needsSequentialRequests
       ? Promise.all([earlierBatches, this.#lastEnqueue])
       : earlierBatches;
   }
@@ -405,10 +397,10 @@ export class Pipeline {
   #enqueueMissing(diff: DiffResult): FetchJob | undefined {
     const revisions = diff.missing.list();
     if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
-    const leaves = this.#currentLeaves;
-    if (!leaves) return this.#downloader.enqueue(revisions);
+    const editFollower = this.#editFollower;
+    if (!editFollower) return this.#downloader.enqueue(revisions);
     return this.#downloader.enqueue(revisions, async (read) => {
-      const current = await leaves.refresh(read, this.#processedSeq);
+      const current = await editFollower.refresh(read, this.#processedSeq);
       return this.#deferLargeUploads(current, diff);
     });
   }
@@ -444,10 +436,11 @@ export class Pipeline {
 
   async #deferLargeUploads(read: FetchResult, { missing }: DiffResult): Promise<FetchResult> {
     const { context, stages, defersFiles, signal } = this.#options;
-    if (!defersFiles || !context.target.server) return read;
+    if (!defersFiles) return read;
     // A wrapper may have renamed documents, which then cannot be read again.
     const listed = read.docs.filter(({ _id }) => missing.hasDocument(_id));
     const large = await stages.writer.findLargeUploads(listed, signal);
+    if (large.size === 0) return read;
     const undelivered = [...read.undelivered];
     for (const lacking of large.values()) {
       context.stats.progress.expectFiles(lacking);
@@ -558,9 +551,9 @@ export class Pipeline {
   async #removeSupersededRetries(changes: Change[]): Promise<void> {
     const { retryQueue } = this.#options.stages;
     const { source, target } = this.#context;
-    if (retryQueue.isEmpty) return;
-    if (source.isRemote && hasRevisionTrees(target))
-      await retryQueue.removeSuperseded(changes, (revision) => target.hasDescendant(revision));
+    const { revisionTrees } = target;
+    if (retryQueue.isEmpty || !source.isRemote || !revisionTrees) return;
+    await retryQueue.removeSuperseded(changes, (revision) => revisionTrees.hasDescendant(revision));
   }
 }
 

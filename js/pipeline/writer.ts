@@ -1,16 +1,13 @@
 // Writes documents to the target with `new_edits: false`, which keeps their revisions and
 // histories.
-import { isLocal } from '../databases/open.js';
-import { toLackingFiles } from '../databases/common/lacking-files.js';
 import type { LackingFiles } from '../core/progress.js';
-import { copyWithStubs } from '../databases/couch/upload/upload-stubs.js';
 import type { WriteFunction, WriteRequest } from '../databases/common/transfer.js';
 import { WriteTally, type Sample } from '../databases/common/write-tally.js';
 import type { Method } from '../pouchdb-internals/members.js';
 import { isWrapped } from '../pouchdb-internals/wrappers.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
-import { attachmentsOf, revisionOf } from '../protocol/revisions.js';
+import { revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
 import { whenSettled } from '../util/async.js';
 import { isPlainObject } from '../util/clone.js';
@@ -119,28 +116,15 @@ export class DocumentWriter {
    *
    * @param docs - Their data is not read yet.
    */
-  async findLargeUploads(docs: Doc[], signal: AbortSignal): Promise<Map<Doc, LackingFiles>> {
-    const { server } = this.#context.target;
-    const candidates = docs.filter(
-      (doc) => doc._attachments && toLackingFiles(doc, attachmentsOf(doc)).isLarge,
-    );
+  findLargeUploads(docs: Doc[], signal: AbortSignal): Promise<Map<Doc, LackingFiles>> {
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
-    const copies =
-      server && (await copyWithStubs(candidates, server, { docs, signal, readAncestor }));
-    const uploads = new Map<Doc, LackingFiles>();
-    for (const doc of candidates) {
-      const sent = copies?.get(doc) ?? doc;
-      const stubs = attachmentsOf(doc).filter(([name, stub]) => sent._attachments?.[name] === stub);
-      const lacking = toLackingFiles(doc, stubs);
-      if (lacking.isLarge) uploads.set(doc, lacking);
-    }
-    return uploads;
+    return this.#context.target.findLargeUploads({ docs, signal, readAncestor });
   }
 
-  /** Only a local source is read. What a wrapper would make of the revision is unknown. */
+  /** What a wrapper would make of the revision is unknown. */
   async #readAncestor(revision: RevisionRef): Promise<Doc | undefined> {
     const { source, target } = this.#context;
-    if (!isLocal(source) || isWrapped(target.pouch, 'bulkDocs')) return undefined;
+    if (isWrapped(target.pouch, 'bulkDocs')) return undefined;
     return source.readUntransformed(revision);
   }
 }

@@ -6,8 +6,8 @@
 // wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
-import type { Interruption } from '../databases/couch/feed/couch-changes-reader.js';
-import type { CouchDatabase } from '../databases/couch/couch-database.js';
+import type { Interruption } from '../databases/common/changes-reader.js';
+import type { Server } from '../databases/couch/server/server.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { loadCachedServer, type CachedServer } from '../databases/pouch/server-cache.js';
 import { hasStatus, isLockout, RestartRequiredError } from '../core/errors.js';
@@ -19,7 +19,7 @@ import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
-import { isPlainRemote } from '../databases/open.js';
+import { serverOf } from '../databases/open.js';
 import { FeedLogin } from '../databases/common/feed-login.js';
 import { UploadObserver } from '../pending/upload-observer.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../pending/scope.js';
@@ -130,7 +130,7 @@ export class AttemptStartup {
 
     const finding = this.#findStart(replicationId, actualId);
     // The plain route sends one request at a time.
-    if (!remoteState?.remote.server) await finding;
+    if (!this.#server) await finding;
     const validation = this.#validatePullMemory();
     const [{ checkpointer, startingPoint }, isMemoryValid] = await Promise.all([
       finding,
@@ -158,6 +158,12 @@ export class AttemptStartup {
   /** Once the signal has aborted, waits until the attempt's last checkpoint is written. */
   async waitForFinalCheckpoint(): Promise<void> {
     if (this.#replicationId) await waitForFinalCheckpoint(this.#replicationId);
+  }
+
+  /** The remote database of a local one, if it is on the planned route. */
+  get #server(): Server | undefined {
+    const { remoteState } = this.#direction;
+    return remoteState && serverOf(remoteState.remote);
   }
 
   /** Gets the lock and opens the local database, which can take as long as a round trip. */
@@ -224,7 +230,7 @@ export class AttemptStartup {
   async #guessStart(): Promise<Guess | undefined> {
     const { context, hooks, remoteState } = this.#direction;
     const local = remoteState?.local;
-    const remote = remoteState?.remote.server;
+    const remote = this.#server;
     if (!this.#mayGuess || !local || !remote) return undefined;
     const isPull = local === context.target;
     const [server, isTargetEmpty] = await Promise.all([
@@ -236,7 +242,7 @@ export class AttemptStartup {
     if (!server)
       return isTargetEmpty ? { since: 0, isTargetEmpty, hasRunBefore: false } : undefined;
 
-    remote.useCachedId(server.id);
+    remote.identity.useCachedId(server.id);
     const localId = await local.id();
     const replicationId = await (isPull
       ? hooks.computeReplicationId(server.id, localId)
@@ -262,17 +268,16 @@ export class AttemptStartup {
     const start = { since: 0, isTargetEmpty: false, hasRunBefore: false };
     // A new device has nothing to push. Starting later would mean reading all that the pull writes.
     if (remoteState && (await source.isEmpty())) return start;
-    // The plain route sends one request at a time.
-    const info = isPlainRemote(source) ? undefined : target.server?.latestInfo;
+    const info = source.needsSequentialRequests ? undefined : serverOf(target)?.info.latest;
     return info && isEmptyDatabase(info) ? { ...start, isTargetEmpty: true } : undefined;
   }
 
   /** Lets a first push read its feed while it waits to learn whether the server's database is empty. */
   async #readLocalFeedEarly(guessing: Promise<Guess | undefined>): Promise<void> {
     const { isPush, remoteState } = this.#direction;
-    const server = remoteState?.remote.server;
-    if (!isPush || !server || (await guessing) || !this.#mayGuess) return;
-    if ((await remoteState.local.isEmpty()) || server.latestInfo) return;
+    const server = this.#server;
+    if (!isPush || !remoteState || !server || (await guessing) || !this.#mayGuess) return;
+    if ((await remoteState.local.isEmpty()) || server.info.latest) return;
     this.#targetChecked = createDeferred();
     this.#startSpeculatively({ since: 0, isTargetEmpty: true, hasRunBefore: false });
   }
@@ -343,16 +348,17 @@ export class AttemptStartup {
   async #logIn(guessing: Promise<Guess | undefined>): Promise<void> {
     const { isRetry, signal } = this.#options;
     const { source, target } = this.#direction.context;
-    for (const { server } of [target, source]) {
+    for (const database of [target, source]) {
+      const server = serverOf(database);
       // The other direction of a `sync` may just have logged in.
       if (!server || (server.isLoggedIn && !isRetry)) continue;
       if (!isRetry) server.prepareConnections();
       // A password that the app's `fetch` adds is only known from an earlier session.
       const usesPassword = server.usesPassword || (await guessing)?.knownServer?.usesPassword;
       if (!usesPassword) continue;
-      const start = server === source ? await this.#guessLoginFeed(guessing) : undefined;
+      const start = database === source ? await this.#guessLoginFeed(guessing) : undefined;
       throwIfAborted(signal);
-      await (start ? this.#logInWithFeed(server, start) : server.ensureExists());
+      await (start ? this.#logInWithFeed(server, start) : database.ensureExists());
     }
   }
 
@@ -369,7 +375,7 @@ export class AttemptStartup {
   }
 
   /** Starts the speculative pipeline. If its first request fails, PouchDB's login follows. */
-  async #logInWithFeed(source: CouchDatabase, start: Guess): Promise<void> {
+  async #logInWithFeed(source: Server, start: Guess): Promise<void> {
     const { signal } = this.#options;
     const login = new FeedLogin(signal);
     const running = this.#startPipeline(start, login);
@@ -386,7 +392,9 @@ export class AttemptStartup {
     running.controller.abort();
     // With any other error, a gateway may only have rejected the parameters.
     if (hasStatus(failure.error, 401) || isLockout(failure.error)) throw failure.error;
-    await (hasStatus(failure.error, 404) ? source.createIfAllowed() : source.ensureExists());
+    await (hasStatus(failure.error, 404)
+      ? source.info.createIfAllowed()
+      : source.info.ensureExists());
   }
 
   /**
@@ -514,9 +522,8 @@ export class AttemptStartup {
     const { since, isTargetEmpty, hasRunBefore } = start;
     const { context, stages, isPush, remoteState, pendingFirst } = this.#direction;
     const observer = remoteState && new UploadObserver(remoteState, context, since);
-    const server = context.source.server;
-    if (pendingFirst && since === 0 && server) {
-      this.#priorityRevisions ??= this.#replicatePriorityDocs(server, pendingFirst, observer);
+    if (pendingFirst && since === 0 && serverOf(context.source)) {
+      this.#priorityRevisions ??= this.#replicatePriorityDocs(pendingFirst, observer);
     } else if (pendingFirst && since === 0 && context.source.isRemote) {
       // The plain route ignores the option, but the app may be waiting for the event.
       this.#direction.emitFirst([]);
@@ -541,10 +548,12 @@ export class AttemptStartup {
       defersFiles: context.pluginOptions.filesLast,
       prepareQuorumCheck: () => observer?.prepareQuorumCheck(),
       onDocumentFailed: this.#options.onDocumentFailed,
-      feedDeferral: isPush ? this.#direction.feedDeferral : undefined,
-      onPosition: (seq) => this.#feedGuard.recordPosition(seq),
-      onReconnect: (interruption) => this.#onReconnect(interruption),
-      login,
+      feed: {
+        deferral: isPush ? this.#direction.feedDeferral : undefined,
+        onPosition: (seq) => this.#feedGuard.recordPosition(seq),
+        onReconnect: (interruption) => this.#onReconnect(interruption),
+        login,
+      },
       onPrefetch: login && (() => this.#direction.hooks.letOtherDirectionStart()),
       signal: controller.signal,
     });
@@ -564,22 +573,15 @@ export class AttemptStartup {
 
   /** Implements the `first` option, and returns the revisions that are stored. */
   async #replicatePriorityDocs(
-    source: CouchDatabase,
     first: First,
     observer: UploadObserver | undefined,
   ): Promise<RevisionSet> {
     const { context, stages } = this.#direction;
     const { signal } = this.#options;
     try {
-      const transfer = replicatePriorityDocs({
-        context: { ...context, source },
-        stages,
-        first,
-        observer,
-        signal,
-      });
+      const transfer = replicatePriorityDocs({ context, stages, first, observer, signal });
       // This comes second, so that the request for the feed is among the first ones.
-      source.prepareReads();
+      context.source.prepareReads();
       const stored = await transfer;
       if (!signal.aborted)
         this.#direction.emitFirst(Array.from(new Set(stored.map(({ id }) => id))));
@@ -597,7 +599,7 @@ export class AttemptStartup {
   async #reportBacklogSize(): Promise<void> {
     const { source, options, stats } = this.#direction.context;
     if (scopeOf(options) !== UNFILTERED_SCOPE) return;
-    const info = await source.server?.cachedInfo();
+    const info = await serverOf(source)?.info.cached();
     stats.progress.setReportedBytes(info?.sizes?.external ?? 0);
   }
 

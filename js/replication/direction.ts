@@ -1,6 +1,7 @@
 // The state of one direction of a replication that outlives its attempts.
 import type { FeedDeferral } from './feed-deferral.js';
-import { isPlainRemote, type Database } from '../databases/open.js';
+import { isPlainRemote } from '../databases/open.js';
+import type { Database } from '../databases/database.js';
 import { builtinReadSize } from '../core/options.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';

@@ -22,6 +22,7 @@ import type { PulledPage, PulledRevisions } from '../pending/pulled-revisions.js
 import { unconfirmedLeaves } from '../pending/push-tracker.js';
 import { awaitLater } from '../util/async.js';
 import { RollbackError } from './checkpoints/restore-detector.js';
+import { serverOf } from '../databases/open.js';
 
 /** Bounds the memory until the next checkpoint. Further echoes are compared at once. */
 const MAX_POSTPONED = 120_000;
@@ -161,7 +162,7 @@ export class Echoes {
       const retryOptions = { signal, log, outages: target.outages, competesWithUploads: true };
       return withRetries(() => findMissing(target, revisions), retryOptions);
     }
-    const size = batchSizeOf(context) ?? (target.server ? DIFF_SIZE : BUILTIN_BATCH_SIZE);
+    const size = batchSizeOf(context) ?? (serverOf(target) ? DIFF_SIZE : BUILTIN_BATCH_SIZE);
     const missing: RevisionRef[] = [];
     for (let start = 0; start < revisions.length; start += size) {
       const rows = revisions.slice(start, start + size).map(toDocLeaves);

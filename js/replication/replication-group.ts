@@ -1,7 +1,8 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, the knowledge about the server, and the status.
 import { FeedDeferral } from './feed-deferral.js';
-import { openDatabase, isLocal, usableDatabaseOf, type Database } from '../databases/open.js';
+import { openDatabase, isLocal, usableDatabaseOf } from '../databases/open.js';
+import type { Database } from '../databases/database.js';
 import { Log } from '../core/log.js';
 import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';

@@ -1,5 +1,5 @@
 // Maintains the entry of a replication in `PouchDB.activeTasks`, which exists since PouchDB 8.
-import type { Database } from '../databases/open.js';
+import type { Database } from '../databases/database.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';

@@ -12,6 +12,7 @@ import type { RemoteState } from '../pending/remote-state.js';
 import { createAbortController, sleep } from '../util/async.js';
 import { watchLocalChanges } from './local-changes.js';
 import { PendingCount } from './pending-count.js';
+import { serverOf } from '../databases/open.js';
 
 /** The interval between counts during a pull. Each count reads everything that was pulled since. */
 const POLL_INTERVAL_MS = 10_000;
@@ -145,7 +146,7 @@ export class UploadCounter {
     this.#checkConfirmations();
     const { remote } = this.#options.remoteState;
     // A replaced `bulkDocs` may drop documents, and status 202 confirms nothing.
-    const isFromServer = Boolean(remote.server) || remote.isUnmodified('bulkDocs');
+    const isFromServer = Boolean(serverOf(remote)) || remote.isUnmodified('bulkDocs');
     if (revisions.length === 0 || !isFromServer || remote.quorumMissCount > 0) return;
     this.#pending.addConfirmations(revisions);
     this.#isAheadOfRecords = true;

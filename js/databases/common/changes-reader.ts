@@ -1,18 +1,54 @@
-// The interface of the readers of a changes feed.
+// The interface with which the changes feed of a database is read.
+import type { Log } from '../../core/log.js';
+import type { StatsCollector } from '../../core/stats.js';
 import type { ChangesOptions } from '../../protocol/changes.js';
 import type { Change, FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
+import type { FeedLogin } from './feed-login.js';
 
-export interface ReaderOptions {
+/** Rows of the first page from a server. It is small, because nothing else can start before it. */
+export const FIRST_PAGE_ROWS = 1_000;
+
+/** Rows of later pages. They are large, because each one costs a round trip. */
+export const MAX_PAGE_ROWS = 4_000;
+
+export interface Interruption {
+  /** A request got no response, or a 5xx status. */
+  wasOutage: boolean;
+}
+
+/** How the owner of a feed takes part in reading it. A reader ignores what does not apply to it. */
+export interface FeedControls {
+  /** Is called as soon as the source has named a position, even if its page has to wait. */
+  onPosition?: (seq: Seq) => void;
+  /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
+  onReconnect?: (interruption: Interruption) => void;
+  /** Until this is accepted, the reader sends only one request, and does not retry it. */
+  login?: FeedLogin;
+  /** End after this many pages that were not full, even if the app keeps adding changes. */
+  maxTailReads?: number;
+  /** Decides when the live feed of an empty database opens. Only for the push of a `sync`. */
+  deferral?: { defer(readChanges: () => Promise<void>, signal: AbortSignal): Promise<void> };
+}
+
+export interface FeedOptions extends FeedControls {
   changesOptions: ChangesOptions;
   since: Seq;
   /** The app's `batch_size`, if it has set one. */
   batchSize: number | undefined;
+  /** The target size of a response whose rows include documents. It also limits large pages. */
+  targetPageBytes: number;
+  /** The most rows that one call of `db.changes()` may return if it holds their bodies. */
+  maxQueryRows: number;
+  /** Deliver the first rows of a backlog early, at the cost of an extra batch. */
+  hurriesFirstRows: boolean;
+  /** The first page has PouchDB's size, so that its documents are written as early as PouchDB's. */
+  startsSmall: boolean;
   /** From `createChangeFilter`. It runs right after the app's wrappers, and releases the bodies. */
   filter: (change: FeedRow) => boolean;
   /** See `RowListeners`. The row has not been filtered. */
   onLateRow: (row: RawFeedRow) => void;
-  /** Is called as soon as the source has named a position, even if its page has to wait. */
-  onPosition?: (seq: Seq) => void;
+  stats: StatsCollector;
+  log: Log;
   signal: AbortSignal;
 }
 

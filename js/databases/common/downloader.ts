@@ -1,20 +1,7 @@
-// The interfaces that the downloaders of both routes share.
-import type { Database } from '../open.js';
-import type { Log } from '../../core/log.js';
-import type { Doc, RevisionRef } from '../../protocol/types.js';
-import type { Options } from '../../public-types.js';
-import type { StatsCollector } from '../../core/stats.js';
+// The interface with which the documents of a database are read, with their attachments.
 import type { LackingFiles } from '../../core/progress.js';
-
-export interface FetcherContext {
-  source: Database;
-  /** The database that the documents are for. Attachments that it has are not downloaded. */
-  target: Database;
-  /** The plugin's options. */
-  pluginOptions: Options;
-  stats: StatsCollector;
-  log: Log;
-}
+import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
+import type { Doc, RevisionRef, Seq } from '../../protocol/types.js';
 
 export interface DownloaderOptions {
   /** Nothing was ever written to the target, so it is not searched for attachments. */
@@ -54,6 +41,25 @@ export interface Downloader {
  * has changed, it may return `read` itself, which saves sorting it.
  */
 export type Refresh = (read: FetchResult) => Promise<FetchResult>;
+
+/** Replaces local revisions that were edited after the feed listed them. */
+export interface EditFollower {
+  /**
+   * Returns `read` with the current leaves. One that the filter excludes is `omitted`, and one that
+   * is edited faster than it can be read is `missing`. A leaf without a body is left out.
+   *
+   * @param processedSeq - The changes up to here are finished.
+   */
+  refresh(read: FetchResult, processedSeq: Seq): Promise<FetchResult>;
+}
+
+export interface EditFollowerOptions {
+  options: ReplicateOptions;
+  /** The source's sequence before its feed was read. */
+  startSeq: number;
+  /** Is called if leaves up to this sequence were read in place of earlier revisions. */
+  onReplaced?: (seq: number) => void;
+}
 
 /** Delivers the revisions of one batch, ready to be written. */
 export interface FetchJob {

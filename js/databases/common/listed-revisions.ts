@@ -1,13 +1,13 @@
 // Looks for revisions in a server's changes feed. For those that were pulled together, this proves
 // as much as `_revs_diff` does, but uses the downlink, which is usually several times faster.
-import { buildChangesPath, parseChangesResponse, type PageParams } from '../../protocol/changes.js';
+import { parseChangesResponse } from '../../protocol/changes.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { leavesOf } from '../../protocol/revisions.js';
 import type { RevisionRef, Seq } from '../../protocol/types.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import { onAbort, throwIfAborted } from '../../util/async.js';
-import type { Database } from '../open.js';
-import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../couch/feed/page-sizer.js';
+import { throwIfAborted } from '../../util/async.js';
+import type { Database } from '../database.js';
+import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from './changes-reader.js';
 
 const OPERATION = 'Confirming pulled revisions';
 
@@ -35,7 +35,7 @@ export async function findUnlisted(
     const limit = Math.min(unlisted.size + FIRST_PAGE_ROWS, MAX_PAGE_ROWS);
     // No row needs a sequence. The random part keeps a cache from repeating an earlier response.
     const seqInterval = limit + Math.ceil(Math.random() * 1e9);
-    const reading = readPage(remote, { since: position, limit, seqInterval }, signal);
+    const reading = remote.readFeedPage({ since: position, limit, seqInterval }, OPERATION, signal);
     const body = await reading.catch(remote.log.ignoreFailureOf(OPERATION));
     const page = parseChangesResponse(body);
     if (!page) break;
@@ -45,17 +45,4 @@ export async function findUnlisted(
     rowsLeft -= limit;
   }
   return unlisted.list();
-}
-
-/** Sends one request, without retries. */
-async function readPage(remote: Database, page: PageParams, signal: AbortSignal): Promise<unknown> {
-  if (remote.server) {
-    const path = buildChangesPath('style=all_docs', page);
-    return remote.server.requestJson(path, { operation: OPERATION, isOptional: true });
-  }
-  const { since, limit, seqInterval } = page;
-  const query = { style: 'all_docs', since, limit, batch_size: limit, seq_interval: seqInterval };
-  const feed = remote.pouch.changes(query);
-  const stopListening = onAbort(signal, () => feed.cancel?.());
-  return Promise.resolve(feed).finally(stopListening);
 }

@@ -7,8 +7,8 @@ import { matchByDocument, isBulkGetResult } from '../../protocol/bulk-get.js';
 import { purgeCountOf } from '../../protocol/database-info.js';
 import { toDocLeaves, toRevsDiffRequest } from '../../protocol/revisions.js';
 import type { RevisionRef } from '../../protocol/types.js';
-import { isArrayOf } from '../../util/guards.js';
-import type { Database } from '../open.js';
+import { getProperty, isArrayOf } from '../../util/guards.js';
+import type { Database } from '../database.js';
 
 /** Reading a revision downloads its body, and one that is not found is enough. */
 export const MAX_CONFIRMING_READS = 10;
@@ -71,14 +71,9 @@ export async function confirmLoss(
 async function lacksOnAllReplicas(database: Database, missing: RevisionRef[]): Promise<boolean> {
   const docs = missing.slice(0, MAX_CONFIRMING_READS).map(({ id, rev }) => ({ id, rev }));
   const operation = 'Confirming that revisions are missing';
-  const request = database.server
-    ? database.server.postJson('_bulk_get?revs=true&latest=true', JSON.stringify({ docs }), {
-        operation,
-        isOptional: true,
-      })
-    : database.pouch.bulkGet({ docs, revs: true, latest: true });
+  const request = database.readFromAllReplicas(docs, operation);
   const response = await request.catch(database.log.ignoreFailureOf(operation));
-  const results = response?.results;
+  const results = getProperty(response, 'results');
   if (!isArrayOf(results, isBulkGetResult)) return true;
   const outcomeOf = matchByDocument(results, docs);
   return docs.some((revision) => outcomeOf(revision).type !== 'found');

@@ -19,6 +19,11 @@ export interface Endpoint {
   headers: Headers;
 }
 
+/** Returns the headers that the adapter adds whatever the request, including the credentials. */
+export function adapterHeadersOf({ headers }: Endpoint): [string, string][] {
+  return Array.from(headers).filter(([name]) => !/^(accept|content-type)$/i.test(name));
+}
+
 /**
  * Returns an instance like `db` that never creates the database.
  *

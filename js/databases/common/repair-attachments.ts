@@ -1,6 +1,6 @@
 // Fetches attachment data that a local database has lost, and puts it back.
 // pouchdb-internals/adapters/attachment-storage.ts explains how it gets lost.
-import type { Database } from '../open.js';
+import type { Database } from '../database.js';
 import { computeDigest } from '../../platform/md5.js';
 import {
   findLostAttachments,

@@ -1,13 +1,9 @@
 // What the diffs and the writes of a database have in common.
-import type { OutageDetector } from '../../http/outage-detector.js';
-import type { Transport } from '../../http/transport.js';
-import type { RequestBody, RequestSettings } from '../../http/types.js';
 import type { Log } from '../../core/log.js';
-import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.js';
-import type { DatabaseInfo, Doc, RevisionRef } from '../../protocol/types.js';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
+import type { Doc, RevisionRef } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import type { StatsCollector } from '../../core/stats.js';
-import type { Capabilities } from '../couch/server/capabilities.js';
 import type { WriteTally } from './write-tally.js';
 
 /** The settings of one direction of a replication. */
@@ -34,32 +30,3 @@ export interface WriteRequest {
 
 /** Writes the unresolved documents of a tally. Returns the error that has ended it early, if any. */
 export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<unknown>;
-
-/** A request whose response is JSON. */
-export interface JsonRequest extends Pick<
-  RequestSettings,
-  'headers' | 'timeoutMs' | 'isOptional' | 'isUpload' | 'earlyResults'
-> {
-  /** What the request is for, such as `Fetching documents`. Used in error messages. */
-  operation: string;
-  method?: 'GET' | 'POST';
-  body?: RequestBody;
-}
-
-/** The members of `CouchDatabase` with which the planner's jobs send their requests. */
-export interface Server {
-  readonly pouch: PouchInstance;
-  readonly stallTimeoutMs: number;
-  readonly baseUrl: string;
-  readonly capabilities: Capabilities;
-  readonly log: Log;
-  readonly outages: OutageDetector;
-  readonly transport: Omit<Transport, 'send'>;
-  requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>>;
-  postJson(path: string, body: RequestBody, request: JsonRequest): Promise<Record<string, unknown>>;
-  assertUsable(): void;
-  probe(): Promise<'responding' | 'refusing' | 'down'>;
-  isRefusing(): Promise<boolean>;
-  isCouchDB(): Promise<boolean>;
-  cachedInfo(): Promise<DatabaseInfo | undefined>;
-}

@@ -3,7 +3,7 @@
 // See https://docs.couchdb.org/en/stable/cluster/theory.html
 import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
 import { withRetries } from '../../http/retry.js';
-import type { Database } from '../open.js';
+import type { Database } from '../database.js';
 
 /** Deleting a `_local` document that does not exist needs a quorum, and changes nothing. */
 const PROBE_DOCS = [{ _id: '_local/fast-sync-quorum', _deleted: true }];

@@ -31,7 +31,7 @@ import {
   onAbort,
 } from '../../util/async.js';
 import { PlannedRequest } from './planned-request.js';
-import type { Server } from '../common/transfer.js';
+import type { Server } from './server/server.js';
 
 /** Over HTTP/1.1, browsers open this many connections to a server. Node has no limit. */
 const BROWSER_CONNECTIONS = 6;
@@ -150,7 +150,7 @@ export class Job<Item> {
         return request;
       },
       cutOff: (id) => this.#cutOffIds.add(id),
-      probe: () => server.probe(),
+      probe: () => server.health.probe(),
       disable: (method) => {
         server.log.warn(`${method} requests failed; avoiding them for a while`);
       },

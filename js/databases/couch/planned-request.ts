@@ -9,7 +9,7 @@ import type {
 import { CutoffError } from '../../http/body.js';
 import { JSON_HEADERS, type RequestBody, type RequestSettings } from '../../http/types.js';
 import { throwIfAborted } from '../../util/async.js';
-import type { JsonRequest, Server } from '../common/transfer.js';
+import type { JsonRequest, Server } from './server/server.js';
 
 /** What a response says about one item. `Outcome` in src/request.rs documents the values. */
 export type Outcome = 'done' | ItemResult['outcome'];
@@ -65,7 +65,7 @@ export class PlannedRequest<Item = unknown> {
     return { callNativeFetch: this.#parts.fetch };
   }
 
-  /** Like `CouchDatabase.requestJson`, with the planner's timeout. */
+  /** Like `Server.requestJson`, with the planner's timeout. */
   requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>> {
     const settings = { timeoutMs: this.plan.timeoutMs, ...this.announce(path, request.method) };
     return this.#parts.server.requestJson(path, { ...settings, ...request });

@@ -7,7 +7,12 @@ import { parseRevsDiff } from '../../protocol/revs-diff.js';
 import type { BulkDocsResult, RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
 import { utf8Length } from '../../util/json.js';
 import { Job } from './job.js';
-import type { Server, TransferSettings } from '../common/transfer.js';
+import type { TransferSettings } from '../common/transfer.js';
+import type { Server } from './server/server.js';
+import type { PlannedRequest } from './planned-request.js';
+import { postOnce } from './post-once.js';
+
+const PATH = '_revs_diff';
 
 const OPERATION = 'Comparing revisions';
 
@@ -43,9 +48,12 @@ export function createServerDiff(target: Server, { stats }: TransferSettings): D
 export async function postRevsDiff(
   target: Server,
   request: RevsDiffRequest,
-  sender: Pick<Server, 'postJson'> = target,
+  planned?: PlannedRequest,
 ): Promise<RevsDiff> {
   const settings = { operation: OPERATION };
-  const response = await sender.postJson('_revs_diff', JSON.stringify(request), settings);
+  const body = JSON.stringify(request);
+  const response = await (planned
+    ? planned.postJson(PATH, body, settings)
+    : postOnce(target, PATH, body, settings));
   return parseRevsDiff(response, request, { operation: OPERATION, url: target.baseUrl });
 }

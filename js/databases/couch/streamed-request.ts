@@ -1,6 +1,6 @@
 // A planned download, whose response is read while it arrives. It reports its progress to the
 // planner, and fails if no data arrives for too long.
-import type { CouchDatabase } from './couch-database.js';
+import type { Server } from './server/server.js';
 import type { PlannedRequest } from './planned-request.js';
 import { abortedError, type RequestContext } from '../../core/errors.js';
 import {
@@ -17,7 +17,7 @@ import type { AdapterInit, HttpResponse } from '../../http/types.js';
 import type { StatsCollector } from '../../core/stats.js';
 
 export interface DownloadContext {
-  source: CouchDatabase;
+  source: Server;
   planned: PlannedRequest;
   stats: StatsCollector;
 }

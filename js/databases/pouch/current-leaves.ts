@@ -5,12 +5,17 @@
 // Unlike in PouchDB, the new leaf has to pass the filter, because the edit may have made it private.
 import pMap from 'p-map';
 import { PageQuery } from './page-query.js';
-import { MAX_CONCURRENT_TREE_READS, type PouchDatabase } from './pouch-database.js';
+import { MAX_CONCURRENT_TREE_READS, type PouchSource } from './pouch-source.js';
 import { missingOf, toResult } from '../common/fetch-results.js';
-import type { FetchResult, Undelivered } from '../common/downloader.js';
+import type {
+  EditFollower,
+  EditFollowerOptions,
+  FetchResult,
+  Undelivered,
+} from '../common/downloader.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { matchByDocument } from '../../protocol/bulk-get.js';
-import { createChangeFilter, toChangesOptions, type FeedOptions } from '../../protocol/changes.js';
+import { createChangeFilter, toChangesOptions } from '../../protocol/changes.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { leavesOf, revisionKey, revisionOf } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
@@ -19,28 +24,17 @@ import type { RevisionRef, Seq } from '../../protocol/types.js';
 /** Reads of a leaf that is replaced again each time. */
 const MAX_READ_TRIES = 5;
 
-export interface CurrentLeavesOptions {
-  source: PouchDatabase;
-  options: FeedOptions;
-  /** The source's sequence before its feed was read. */
-  startSeq: number;
-  /** Is called if leaves up to this sequence were read in place of earlier revisions. */
-  onReplaced?: (seq: number) => void;
+interface CurrentLeavesOptions extends EditFollowerOptions {
+  source: PouchSource;
 }
 
-export class CurrentLeaves {
+export class CurrentLeaves implements EditFollower {
   readonly #options: CurrentLeavesOptions;
 
   constructor(options: CurrentLeavesOptions) {
     this.#options = options;
   }
 
-  /**
-   * Returns `read` with the current leaves. One that the filter excludes is `omitted`, and one that
-   * is edited faster than it can be read is `missing`. A leaf without a body is left out.
-   *
-   * @param processedSeq - The changes up to here are finished.
-   */
   async refresh(read: FetchResult, processedSeq: Seq): Promise<FetchResult> {
     const { source, startSeq, onReplaced } = this.#options;
     const hasChanged = (await source.updateSeq()) !== startSeq;

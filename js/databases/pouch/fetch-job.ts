@@ -11,7 +11,8 @@ import { MIN_LARGE_BYTES, toLackingFiles } from '../common/lacking-files.js';
 import { totalStubBytes } from '../common/attachment-stubs.js';
 import { maxBufferBytesOf } from '../common/read-sizer.js';
 import { mergeResults, missingOf } from '../common/fetch-results.js';
-import type { FetcherContext, FetchJob, FetchResult, Refresh } from '../common/downloader.js';
+import type { FetchJob, FetchResult, Refresh } from '../common/downloader.js';
+import type { Database, DownloadContext } from '../database.js';
 
 /** The share of the `maxBufferBytes` option for the attachments of a group of several documents. */
 const BUFFER_SHARE_PER_GROUP = 1 / 2;
@@ -27,7 +28,7 @@ export interface ReadResult extends FetchResult {
 }
 
 export interface FetchJobOptions {
-  context: FetcherContext;
+  context: DownloadContext & { source: Database };
   fetchNext: (maxCount: number, waitForAll: boolean) => Promise<ReadResult>;
   /** Replaces the stubs with data, in place. The result keeps the order of the documents. */
   complete: (docs: Doc[]) => Promise<FetchResult>;

@@ -1,6 +1,5 @@
 // Reads a changes feed with `db.changes()`. This is the plain route.
-import { isLocal } from '../open.js';
-import type { PouchDatabase } from './pouch-database.js';
+import type { PouchSource } from './pouch-source.js';
 import { badShapeError, RestartRequiredError } from '../../core/errors.js';
 import { markAsNetworkError } from '../../http/error-classes.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
@@ -15,24 +14,15 @@ import { isSeq, seqNumber } from '../../protocol/sequences.js';
 import type { FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../../util/async.js';
 import { canonicalUrl } from '../../util/url.js';
-import type { FeedDeferral } from '../../replication/feed-deferral.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import { lateEventWaitMs, readFeed } from '../common/read-feed.js';
-import type { FeedPage, ChangesReader, ReaderOptions } from '../common/changes-reader.js';
+import type { FeedPage, ChangesReader, FeedOptions } from '../common/changes-reader.js';
 
 /** Rows of a page unless the app sets `batch_size`. Small documents fit into one upload. */
 const DEFAULT_PAGE_ROWS = 1_000;
 
-export interface PouchReaderOptions extends ReaderOptions {
-  source: PouchDatabase;
-  /** The most rows that one query may return if it holds their bodies. */
-  maxQueryRows: number;
-  /** The first page has PouchDB's size, so that its documents are written as early as PouchDB's. */
-  startsSmall?: boolean;
-  /** End after this many pages that were not full, even if the app keeps adding changes. */
-  maxTailReads?: number;
-  /** Only for the push of a `sync`. */
-  feedDeferral?: FeedDeferral;
+export interface PouchReaderOptions extends FeedOptions {
+  source: PouchSource;
 }
 
 interface LiveChange {
@@ -47,8 +37,8 @@ export class PouchChangesReader implements ChangesReader {
   readonly #options: PouchReaderOptions;
   readonly #pageRows: number;
   readonly #pageQuery: PageQuery;
-  /** The source, if each tab has its own sequence counter. See pouchdb-internals/adapters/per-tab-sequences.ts. */
-  readonly #multiTabSource: PouchDatabase | undefined;
+  /** The source, if each tab has its own sequence counter. See per-tab-sequences.ts. */
+  readonly #multiTabSource: PouchSource | undefined;
   #since: Seq;
   #phase: 'catchingUp' | 'caughtUp' | 'listening' = 'catchingUp';
   #tailReadsLeft: number;
@@ -78,7 +68,7 @@ export class PouchChangesReader implements ChangesReader {
       filter,
       query: (query) => this.#query(query),
     });
-    this.#multiTabSource = isLocal(source) && source.hasPerTabSequences ? source : undefined;
+    this.#multiTabSource = source.hasPerTabSequences ? source : undefined;
     this.#since = options.since;
     this.#tailReadsLeft = options.maxTailReads ?? Infinity;
     onAbort(options.signal, () => this.#currentFeed?.cancel?.());
@@ -121,7 +111,7 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   /** This tab's next write may have a lower sequence than the checkpoint. */
-  async #startAtTabSeq(source: PouchDatabase): Promise<void> {
+  async #startAtTabSeq(source: PouchSource): Promise<void> {
     this.#tabSeq = await source.updateSeq();
     this.#since = Math.min(seqNumber(this.#since), this.#tabSeq);
     await repairSeqCounter(source.pouch);
@@ -165,9 +155,9 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   async #waitForChanges(): Promise<FeedPage> {
-    const { feedDeferral, signal } = this.#options;
+    const { deferral, signal } = this.#options;
     const wasEmpty = this.#phase === 'caughtUp' && this.#since === 0;
-    if (wasEmpty) await feedDeferral?.defer(() => this.#readDeferredChanges(), signal);
+    if (wasEmpty) await deferral?.defer(() => this.#readDeferredChanges(), signal);
     throwIfAborted(signal);
     if (this.#phase !== 'listening') this.#listen();
     while (true) {
@@ -234,7 +224,7 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   /** Reads what this tab has written at sequences that the live feed had already passed. */
-  async #readOwnWrites(source: PouchDatabase): Promise<void> {
+  async #readOwnWrites(source: PouchSource): Promise<void> {
     const feedSeq = seqNumber(this.#since);
     const previousSeq = this.#tabSeq ?? 0;
     const currentSeq = await source.updateSeq();
@@ -257,7 +247,7 @@ export class PouchChangesReader implements ChangesReader {
 }
 
 /** PouchDB's HTTP adapter takes any JSON without rows for the end of the feed. */
-function assertIsPage(result: ChangesResult, { pouch }: PouchDatabase): void {
+function assertIsPage(result: ChangesResult, { pouch }: PouchSource): void {
   const hasPosition = result.results.length > 0 || isSeq(result.last_seq);
   if (hasPosition && result.results.every(isRawFeedRow)) return;
   const context = { operation: 'Reading the changes', url: canonicalUrl(pouch) };

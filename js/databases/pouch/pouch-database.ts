@@ -47,10 +47,22 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../../protocol/types.js';
-import { fromCallback, throwIfAborted } from '../../util/async.js';
+import { fromCallback, onAbort, throwIfAborted } from '../../util/async.js';
 import { clone } from '../../util/clone.js';
 import { withLock } from '../../util/web-locks.js';
-import { BaseDatabase } from '../database.js';
+import type { PageParams } from '../../protocol/changes.js';
+import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
+import type {
+  Downloader,
+  DownloaderOptions,
+  EditFollower,
+  EditFollowerOptions,
+} from '../common/downloader.js';
+import { Database, type DownloadContext, type RevisionTrees } from '../database.js';
+import { CurrentLeaves } from './current-leaves.js';
+import { PouchChangesReader } from './pouch-changes-reader.js';
+import { PouchDownloader } from './pouch-downloader.js';
+import type { PouchSource } from './pouch-source.js';
 import { CallSlicer } from './call-slicer.js';
 import { PendingWrites } from './pending-writes.js';
 import { createPouchWrite } from './pouch-write.js';
@@ -62,9 +74,6 @@ const MAX_IDLE_MS = 60_000;
 /** The same limit for a `_local` document, which is small. */
 export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 
-/** Revision trees to read at once. The `indexeddb` adapter reads their bodies too. */
-export const MAX_CONCURRENT_TREE_READS = 20;
-
 /** The queue of writes for each instance of the `indexeddb` adapter. */
 const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
 
@@ -74,12 +83,9 @@ interface TreeEntry {
   parent: string | undefined;
 }
 
-export class PouchDatabase extends BaseDatabase {
-  /** The database, if it is on the planned route. */
-  readonly server = undefined;
-  readonly outages = undefined;
+export class PouchDatabase extends Database implements PouchSource, RevisionTrees {
   readonly pendingWrites = new PendingWrites();
-  readonly indexPause = new IndexPause(this.pouch, () => this.updateSeq());
+  readonly #indexPause = new IndexPause(this.pouch, () => this.updateSeq());
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
   readonly #slicer = CallSlicer.for(this.pouch);
@@ -89,15 +95,11 @@ export class PouchDatabase extends BaseDatabase {
     guardLevelChanges(pouch);
   }
 
-  get quorumMissCount(): number {
-    return 0;
-  }
-
   get isRemote(): boolean {
     return Boolean(this.pouch._remote);
   }
 
-  /** Whether each tab has its own sequence counter. pouchdb-internals/adapters/per-tab-sequences.ts explains the problem. */
+  /** Whether each tab has its own sequence counter. See per-tab-sequences.ts. */
   get hasPerTabSequences(): boolean {
     return this.pouch.adapter === 'indexeddb';
   }
@@ -172,20 +174,30 @@ export class PouchDatabase extends BaseDatabase {
     return this.call(() => this.pouch.info());
   }
 
-  isCouchDB(): Promise<boolean> {
-    return Promise.resolve(false);
-  }
-
-  /** Returns the latest sequence of a local database. */
-  async updateSeq(): Promise<number> {
-    const info = await this.info();
-    return seqNumber(info.update_seq);
-  }
-
   async stableSeq(seq: Seq): Promise<Seq | undefined> {
     if (!this.hasPerTabSequences) return seq;
     if (await isOpenInOtherTab(this.pouch.name)) return undefined;
     return Math.min(seqNumber(seq), await this.updateSeq());
+  }
+
+  openFeed(options: FeedOptions): ChangesReader {
+    return new PouchChangesReader({ ...options, source: this });
+  }
+
+  async readFeedPage(page: PageParams, _operation: string, signal: AbortSignal): Promise<unknown> {
+    const { since, limit, seqInterval } = page;
+    const query = { style: 'all_docs', since, limit, batch_size: limit, seq_interval: seqInterval };
+    const feed = this.pouch.changes(query);
+    const stopListening = onAbort(signal, () => feed.cancel?.());
+    return Promise.resolve(feed).finally(stopListening);
+  }
+
+  createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader {
+    return new PouchDownloader({ ...context, source: this }, options);
+  }
+
+  readFromAllReplicas(docs: RevisionRef[]): Promise<unknown> {
+    return this.pouch.bulkGet({ docs, revs: true, latest: true });
   }
 
   /** Reads one page of the changes feed. */
@@ -237,13 +249,8 @@ export class PouchDatabase extends BaseDatabase {
     return results;
   }
 
-  /**
-   * Reads a revision with attachment stubs.
-   *
-   * @returns `undefined` if that fails, as after a compaction, or if the app's code may transform
-   *   what a replication reads.
-   */
-  async readUntransformed({ id, rev }: RevisionRef): Promise<Doc | undefined> {
+  override async readUntransformed({ id, rev }: RevisionRef): Promise<Doc | undefined> {
+    if (this.isRemote) return undefined;
     const { pouch } = this;
     // PouchDB's `bulkGet` calls `get`.
     const methods: MethodName[] = ['get', 'bulkGet', 'getAttachment'];
@@ -253,8 +260,12 @@ export class PouchDatabase extends BaseDatabase {
     return read.catch(this.log.ignoreFailureOf('Reading an earlier revision'));
   }
 
+  override waitForIndexes(): Promise<void> {
+    return this.#indexPause.wait();
+  }
+
   createWrite({ options }: TransferSettings): WriteFunction {
-    return createPouchWrite(this.pouch, this.indexPause, this.#slicer, (docs) =>
+    return createPouchWrite(this.pouch, this.#indexPause, this.#slicer, (docs) =>
       this.bulkDocsUnwrapped(docs, options),
     );
   }
@@ -278,6 +289,14 @@ export class PouchDatabase extends BaseDatabase {
     await this.callWrite(() => this.pouch.put(doc), MAX_LOCAL_DOC_IDLE_MS);
   }
 
+  override get revisionTrees(): RevisionTrees | undefined {
+    return this.pouch._getRevisionTree === undefined ? undefined : this;
+  }
+
+  followEdits(options: EditFollowerOptions): EditFollower {
+    return new CurrentLeaves({ ...options, source: this });
+  }
+
   /**
    * Returns all revisions of a document, including those whose bodies were compacted away. The map
    * is empty if the document does not exist. Parents come before their children.
@@ -296,7 +315,6 @@ export class PouchDatabase extends BaseDatabase {
     return revisions;
   }
 
-  /** Whether the database has a descendant of the revision. */
   async hasDescendant({ id, rev }: RevisionRef): Promise<boolean> {
     const tree = await this.readRevisionTree(id);
     return tree.get(rev)?.isLeaf === false;

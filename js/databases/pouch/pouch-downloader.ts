@@ -2,8 +2,8 @@
 // for each attachment that the target lacks. It retries no request.
 import pLimit, { type LimitFunction } from 'p-limit';
 import pMap from 'p-map';
-import type { PouchDatabase } from './pouch-database.js';
-import { findGeneralFailure } from './remote-pouch-database.js';
+import type { PouchSource } from './pouch-source.js';
+import { findGeneralFailure } from './general-failure.js';
 import { FastSyncError, isMissingRevision, revisionError, throwIfSet } from '../../core/errors.js';
 import { isNetworkError, markAsNetworkError } from '../../http/error-classes.js';
 import { isHtml } from '../../http/types.js';
@@ -22,7 +22,6 @@ import { maxBufferBytesOf } from '../common/read-sizer.js';
 import type {
   Downloader,
   DownloaderOptions,
-  FetcherContext,
   FetchJob,
   FetchResult,
   Refresh,
@@ -30,8 +29,9 @@ import type {
 } from '../common/downloader.js';
 import { PouchFetchJob } from './fetch-job.js';
 import { RevisionQueue } from './revision-queue.js';
+import type { DownloadContext } from '../database.js';
 
-type PouchContext = FetcherContext & { source: PouchDatabase };
+type PouchContext = DownloadContext & { source: PouchSource };
 
 export class PouchDownloader implements Downloader {
   readonly #context: PouchContext;

@@ -1,6 +1,6 @@
 // Calls `bulkGet`, and finds out what its result says about each requested revision.
 import { isolateFailures } from './isolate-failures.js';
-import type { PouchDatabase } from './pouch-database.js';
+import type { PouchSource } from './pouch-source.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
 import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get.js';
@@ -18,7 +18,7 @@ export interface RevisionRead {
  * @throws if a request fails, a local database fails for all revisions, or the signal aborts.
  */
 export async function readOutcomes(
-  source: PouchDatabase,
+  source: PouchSource,
   revisions: RevisionRef[],
   signal: AbortSignal,
 ): Promise<RevisionRead[]> {
@@ -33,7 +33,7 @@ export async function readOutcomes(
 
 /** A gateway may limit the number of results, so an omission only counts for a single revision. */
 async function readAndConfirmOmissions(
-  source: PouchDatabase,
+  source: PouchSource,
   revisions: RevisionRef[],
   signal: AbortSignal,
 ): Promise<RevisionRead[]> {
@@ -55,7 +55,7 @@ async function readAndConfirmOmissions(
 }
 
 async function readOnce(
-  source: PouchDatabase,
+  source: PouchSource,
   revisions: RevisionRef[],
   signal: AbortSignal,
 ): Promise<RevisionRead[]> {

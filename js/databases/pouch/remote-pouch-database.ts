@@ -2,18 +2,12 @@
 // attempt. Its HTTP adapter passes on any JSON with a successful status, so results are validated.
 import {
   badShapeError,
-  hasStatus,
   hideMisparsedUrl,
   messageOf,
   throwIfSet,
   type RequestContext,
 } from '../../core/errors.js';
-import {
-  hasErrorClass,
-  isThrottled,
-  markAsNetworkError,
-  mayBeOutage,
-} from '../../http/error-classes.js';
+import { isThrottled, markAsNetworkError, mayBeOutage } from '../../http/error-classes.js';
 import type { Log } from '../../core/log.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.js';
@@ -42,6 +36,7 @@ import { clone } from '../../util/clone.js';
 import { getProperty, isArrayOf, isRecord } from '../../util/guards.js';
 import { totalJsonLength } from '../../util/json.js';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.js';
+import { findGeneralFailure } from './general-failure.js';
 import { PouchDatabase } from './pouch-database.js';
 import { createObservedAdapter } from '../common/private-adapter.js';
 import type { TransferSettings, WriteFunction } from '../common/transfer.js';
@@ -49,9 +44,6 @@ import type { WriteTally } from '../common/write-tally.js';
 
 /** Several of PouchDB's batches share an upload up to this size, a quarter of nginx's default limit. */
 const MAX_JOINED_UPLOAD_BYTES = 250_000;
-
-/** If the requests for more documents than this all fail, the cause is not in the documents. */
-const MAX_ISOLATED_FAILURES = 10;
 
 /** How long to wait for requests whose results are not needed. PouchDB has no timeouts. */
 const MAX_OPTIONAL_WAIT_MS = 5_000;
@@ -93,6 +85,10 @@ export class RemotePouchDatabase extends PouchDatabase {
         if (status === 202) this.#quorumMissCount += 1;
       });
     log.warn("Using PouchDB's requests, without the engine", reason);
+  }
+
+  override get needsSequentialRequests(): boolean {
+    return true;
   }
 
   override get quorumMissCount(): number {
@@ -248,20 +244,6 @@ export class RemotePouchDatabase extends PouchDatabase {
   #contextOf(operation: string): RequestContext {
     return { operation, url: canonicalUrl(this.pouch) };
   }
-}
-
-/**
- * Returns an error which shows that the server is down or refuses the user, if there is one.
- *
- * @param errors - One for each document whose request has failed.
- * @param docCount - The number of documents that were requested.
- */
-export function findGeneralFailure(errors: unknown[], docCount: number): unknown {
-  if (errors.length === docCount && docCount > MAX_ISOLATED_FAILURES) return errors[0];
-  return errors.find(
-    (error) =>
-      hasStatus(error, 401) || hasErrorClass(error, 'network', 'throttled', 'gatewayError'),
-  );
 }
 
 /** Does what `bulkDocs` does before it calls the adapter, which encodes attachments in place. */

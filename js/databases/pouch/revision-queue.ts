@@ -1,5 +1,5 @@
 // Reads revisions with attachment stubs ahead of the writer, with one `bulkGet` at a time.
-import type { PouchDatabase } from './pouch-database.js';
+import type { PouchSource } from './pouch-source.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { Notifier, throwIfAborted } from '../../util/async.js';
@@ -23,7 +23,7 @@ const REMOTE_LIMITS = {
 };
 
 export class RevisionQueue {
-  readonly #source: PouchDatabase;
+  readonly #source: PouchSource;
   readonly #signal: AbortSignal;
   /** Half of the buffer. The other half is read ahead while a result is written. */
   readonly #maxResultBytes: number;
@@ -37,7 +37,7 @@ export class RevisionQueue {
   #failure: { error: unknown } | undefined;
   readonly #updated = new Notifier();
 
-  constructor(source: PouchDatabase, maxBufferBytes: number, signal: AbortSignal) {
+  constructor(source: PouchSource, maxBufferBytes: number, signal: AbortSignal) {
     const limits = source.isRemote ? REMOTE_LIMITS : LOCAL_LIMITS;
     this.#source = source;
     this.#signal = signal;

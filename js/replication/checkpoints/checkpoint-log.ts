@@ -1,5 +1,5 @@
 // Reads and writes the checkpoint document of one database, and remembers its last known state.
-import type { Database } from '../../databases/open.js';
+import type { Database } from '../../databases/database.js';
 import { hasStatus } from '../../core/errors.js';
 import type { RetryOptions } from '../../http/retry.js';
 import {

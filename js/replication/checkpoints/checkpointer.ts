@@ -1,7 +1,8 @@
 // Writes the position of one attempt to both databases, in the background. The position at which a
 // replication resumes may lag behind the documents, but is never ahead of them. Each write also
 // checks that the database was not restored.
-import { isLocal, isPlainRemote, type Database } from '../../databases/open.js';
+import { isLocal, isPlainRemote } from '../../databases/open.js';
+import type { Database } from '../../databases/database.js';
 import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
 import type { Sample } from '../../databases/common/write-tally.js';
 import { inspectError, RestartRequiredError } from '../../core/errors.js';

@@ -9,7 +9,7 @@
 // - for revisions that a diff has found, because PouchDB writes a checkpoint after each diff.
 //
 // For such a backup of the source, see feed-guard.ts. For pulled revisions, see echoes.ts.
-import type { Database } from '../../databases/open.js';
+import type { Database } from '../../databases/database.js';
 import { findLoss, type Loss, type LossOptions } from '../../databases/common/lost-revisions.js';
 import type { Sample } from '../../databases/common/write-tally.js';
 import { RestartRequiredError } from '../../core/errors.js';

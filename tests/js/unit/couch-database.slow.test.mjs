@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { postOnce } from '../../../js/databases/couch/post-once.js';
 import { openDatabase } from '../../../js/databases/open.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
@@ -14,7 +15,7 @@ import { setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 
 /** @import { CouchDatabase } from '../../../js/databases/couch/couch-database.js' */
-/** @import { JsonRequest } from '../../../js/databases/common/transfer.js' */
+/** @import { JsonRequest } from '../../../js/databases/couch/server/server.js' */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 
@@ -49,10 +50,12 @@ test('still sends reads after many writes were rejected with a 401', async (t) =
   const request = { operation: 'Testing' };
 
   for (let count = 0; count < 6; count++) {
-    await assert.rejects(remote.postJson('_bulk_docs', '{"docs":[]}', request), { status: 401 });
+    await assert.rejects(postOnce(remote.server, '_bulk_docs', '{"docs":[]}', request), {
+      status: 401,
+    });
   }
 
-  assert.deepEqual(await remote.postJson('_revs_diff', '{}', request), {});
+  assert.deepEqual(await postOnce(remote.server, '_revs_diff', '{}', request), {});
 });
 
 test('sets status and retryAfterMs on checkpoint errors with an HTML or JSON body', async (t) => {
@@ -94,7 +97,10 @@ test('concurrent callers share one probe, which tells a refusal from an outage',
 
   for (const [status, result] of Object.entries(resultByStatus)) {
     couch.faults.add({ when: {}, action: faults.status(Number(status)) });
-    assert.deepEqual(await Promise.all([remote.probe(), remote.probe()]), [result, result]);
+    assert.deepEqual(
+      await Promise.all([remote.server.health.probe(), remote.server.health.probe()]),
+      [result, result],
+    );
   }
 
   assert.equal(couch.countRequests(), 4);
@@ -103,12 +109,12 @@ test('concurrent callers share one probe, which tells a refusal from an outage',
 test('takes the round trip from the fastest response', async (t) => {
   const { couch, url } = await setupServer(t);
   const remote = await openRemote(t, url);
-  const estimates = [remote.transport.roundTripMs];
+  const estimates = [remote.server.transport.roundTripMs];
 
   for (const delayMs of [2_000, 100, 2_000]) {
     couch.faults.add({ when: {}, action: faults.delay(delayMs) });
-    await remote.probe();
-    estimates.push(remote.transport.roundTripMs);
+    await remote.server.health.probe();
+    estimates.push(remote.server.transport.roundTripMs);
   }
 
   const [initial, afterSlow, afterFast, final] = estimates;

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { openDatabase } from '../../../js/databases/open.js';
 import { StreamedRequest } from '../../../js/databases/couch/streamed-request.js';
 import { Job } from '../../../js/databases/couch/job.js';
+import { postOnce } from '../../../js/databases/couch/post-once.js';
 import { createDeferred } from '../../../js/util/async.js';
 import { streamText } from '../../../js/http/body.js';
 import fastSync from '../../../js/index.js';
@@ -55,7 +56,7 @@ async function startDownload(source, path = 'a/photo', isAttachment = true) {
   let text = '';
   async function send(planned) {
     const request = new StreamedRequest('Testing', {
-      source,
+      source: source.server,
       planned,
       stats: new StatsCollector(),
     });
@@ -66,7 +67,7 @@ async function startDownload(source, path = 'a/photo', isAttachment = true) {
     planned.report(planned.items);
   }
   const job = new Job({
-    server: source,
+    server: source.server,
     settings: { kind: 'check', maxFailures: 1 },
     send,
     signal: controller.signal,
@@ -77,7 +78,7 @@ async function startDownload(source, path = 'a/photo', isAttachment = true) {
 }
 
 function postDiff(remote) {
-  return remote.postJson('_revs_diff', '{}', { operation: 'Testing' });
+  return postOnce(remote.server, '_revs_diff', '{}', { operation: 'Testing' });
 }
 
 /** Asserts that `request` times out while `download` is still receiving data. */
@@ -134,7 +135,7 @@ test('later attachments do not keep a request alive', async (t) => {
   const { couch, remote } = await setup(t);
   couch.faults.add({ when: { path: /_revs_diff/ }, action: faults.hang() });
   const diff = postDiff(remote);
-  await remote.probe();
+  await remote.server.health.probe();
 
   await assertStallsDuring(diff, await startDownload(remote));
 });

@@ -5,7 +5,6 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { openDatabase } from '../../../js/databases/open.js';
-import { CouchDownloader } from '../../../js/databases/couch/documents/couch-downloader.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';
 import { Log } from '../../../js/core/log.js';
@@ -17,13 +16,14 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 /** @import { CouchDatabase } from '../../../js/databases/couch/couch-database.js' */
-/** @import { FetcherContext, FetchResult } from '../../../js/databases/common/downloader.js' */
+/** @import { DownloadContext } from '../../../js/databases/database.js' */
+/** @import { FetchResult } from '../../../js/databases/common/downloader.js' */
 /** @import { Doc, RevisionRef } from '../../../js/protocol/types.js' */
 /** @import { Options } from '../../../js/public-types.js' */
 /** @import { Database } from '../../../tools/servers/fake-couchdb/database.mjs' */
 /** @import { FakeCouchDBOptions } from '../../../tools/servers/fake-couchdb/index.mjs' */
 
-/** @typedef {FetcherContext & { source: CouchDatabase, signal: AbortSignal }} FetcherOptions */
+/** @typedef {DownloadContext & { source: CouchDatabase, signal: AbortSignal }} FetcherOptions */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const TEST_OPTIONS = { timeout: 60_000 };
@@ -62,7 +62,7 @@ async function setupDatabases(t, { pluginOptions = {}, user, ...serverOptions } 
  * @param {RevisionRef[]} revisions
  */
 function startJob(options, revisions) {
-  return new CouchDownloader(options, { signal: options.signal }).enqueue(revisions);
+  return options.source.createDownloader(options, { signal: options.signal }).enqueue(revisions);
 }
 
 /**

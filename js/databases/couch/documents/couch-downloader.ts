@@ -2,7 +2,7 @@
 // planner prefetches across batches, and one buffer covers documents and attachments.
 import pMap from 'p-map';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
-import type { CouchDatabase } from '../couch-database.js';
+import type { Server } from '../server/server.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import { canGunzip } from '../../../platform/gzip.js';
@@ -17,7 +17,6 @@ import { maxBufferBytesOf } from '../../common/read-sizer.js';
 import type {
   Downloader,
   DownloaderOptions,
-  FetcherContext,
   FetchJob,
   FetchResult,
 } from '../../common/downloader.js';
@@ -26,11 +25,13 @@ import { readRevisions } from './read-revisions.js';
 import type { ResultsPart } from './results-stream.js';
 import { RevisionDownload } from './revision-download.js';
 import { findSharingDocs } from '../attachments/shared-downloads.js';
+import type { DownloadContext } from '../../database.js';
+import { primePreflight } from './prime-preflight.js';
 
 /** Documents that are looked up in the target at once. */
 const MAX_CONCURRENT_LOOKUPS = 20;
 
-type Context = FetcherContext & { source: CouchDatabase };
+type Context = DownloadContext & { source: Server };
 type Request = PlannedRequest<RevisionDownload>;
 
 export class CouchDownloader implements Downloader {
@@ -88,7 +89,7 @@ export class CouchDownloader implements Downloader {
     const { readsLatest = false } = this.#options;
     const [info, isCouchDB] = await Promise.all([
       this.#waitForInfo(firstCount),
-      !readsLatest && (source.hasCouchDBFeed || source.isCouchDB()),
+      !readsLatest && (source.identity.hasCouchDBFeed || source.identity.isCouchDB()),
     ]);
     const job: Job<RevisionDownload> = new Job({
       server: source,
@@ -116,11 +117,11 @@ export class CouchDownloader implements Downloader {
    */
   async #waitForInfo(revisionCount: number): Promise<DatabaseInfo | undefined> {
     const { source } = this.#context;
-    if (!source.hasCouchDBFeed) return source.cachedInfo();
-    if (revisionCount <= BUILTIN_BATCH_SIZE) return source.latestInfo;
+    if (!source.identity.hasCouchDBFeed) return source.info.cached();
+    if (revisionCount <= BUILTIN_BATCH_SIZE) return source.info.latest;
     // The CORS preflight fits into that wait.
-    if (this.#isTargetEmpty && !source.latestInfo) source.prepareReads();
-    return source.cachedInfo();
+    if (this.#isTargetEmpty && !source.info.latest) primePreflight(source);
+    return source.info.cached();
   }
 
   async #send(planned: Request, job: Job<RevisionDownload>): Promise<void> {

@@ -3,7 +3,7 @@
 // The planner decides the size, concurrency and retries of the requests, and restores their order.
 // Unlike in a replication, the caller's options fix the query, and the server's results are
 // returned as they are, including those for missing revisions.
-import type { CouchDatabase } from '../couch-database.js';
+import type { Server } from '../server/server.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import { badShapeError } from '../../../core/errors.js';
@@ -16,6 +16,7 @@ import type { StatsCollector } from '../../../core/stats.js';
 import { isArrayOf } from '../../../util/guards.js';
 import { StreamedRequest } from '../streamed-request.js';
 import { bulkGetInit, streamResults, type ResultsPart } from './results-stream.js';
+import { postOnce } from '../post-once.js';
 
 const OPERATION = 'Fetching documents';
 
@@ -47,7 +48,7 @@ export function groupConsecutive(entries: readonly BulkGetEntry[]): BulkGetEntry
 
 /** @throws unless `_bulk_get` delivers a result for every entry. */
 export async function plannedBulkGet(
-  source: CouchDatabase,
+  source: Server,
   query: BulkGetQuery,
   stats: StatsCollector,
 ): Promise<BulkGetResponse> {
@@ -75,12 +76,12 @@ export async function plannedBulkGet(
  * @throws if the request fails.
  */
 export async function unsplitBulkGet(
-  source: CouchDatabase,
+  source: Server,
   query: BulkGetQuery,
 ): Promise<BulkGetResponse | undefined> {
   const body = JSON.stringify({ docs: query.docs });
   try {
-    const { results } = await source.postJson(pathOf(query), body, { operation: OPERATION });
+    const { results } = await postOnce(source, pathOf(query), body, { operation: OPERATION });
     return isArrayOf(results, isBulkGetResult) ? toResponse(results, query) : undefined;
   } catch (error) {
     if (isTimeout(error)) return undefined;

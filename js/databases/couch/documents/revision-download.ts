@@ -2,8 +2,8 @@
 //
 // Its documents arrive with stubs. The data of each comes from the target if that has the same
 // bytes, and otherwise from the request that the planner chooses.
-import type { Database } from '../../open.js';
-import type { CouchDatabase } from '../couch-database.js';
+import type { Database } from '../../database.js';
+import type { Server } from '../server/server.js';
 import type { Outcome } from '../planned-request.js';
 import { inspectError, revisionError } from '../../../core/errors.js';
 import type { BinaryData } from '../../../platform/binary.js';
@@ -37,7 +37,7 @@ interface LackingAttachment {
 
 export class RevisionDownload {
   readonly revision: RevisionRef;
-  readonly #source: CouchDatabase;
+  readonly #source: Server;
   /** What the latest response has said. */
   #outcome: RevisionOutcome = UNREAD;
   /** The planner refers to these by their positions. */
@@ -47,7 +47,7 @@ export class RevisionDownload {
   /** Set if the download has ended early. These files are then delivered instead of documents. */
   #deferredFiles: LackingFiles[] | undefined;
 
-  constructor(revision: RevisionRef, source: CouchDatabase) {
+  constructor(revision: RevisionRef, source: Server) {
     this.revision = revision;
     this.#source = source;
   }

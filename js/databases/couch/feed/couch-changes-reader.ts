@@ -8,7 +8,7 @@
 // A long poll can die without being closed, for example if a phone changes networks. The reader
 // therefore asks for heartbeats. If they stop, or a long poll fails in any other way, it sends a
 // normal request, which the server responds to at once. The feed only fails if that fails too.
-import type { CouchDatabase } from '../couch-database.js';
+import type { Server } from '../server/server.js';
 import { badShapeError, hasStatus, type RequestContext } from '../../../core/errors.js';
 import { ReadSizer } from '../../common/read-sizer.js';
 import { CutoffError, parseJsonResponse, streamText } from '../../../http/body.js';
@@ -27,7 +27,6 @@ import {
 } from '../../../http/error-classes.js';
 import { mayBeRateLimited, retry, type FailedTry } from '../../../http/retry.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
-import type { Log } from '../../../core/log.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';
 import {
   buildChangesPath,
@@ -41,7 +40,6 @@ import {
 } from '../../../protocol/changes.js';
 import { formatSeq, isSeq } from '../../../protocol/sequences.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
-import type { StatsCollector } from '../../../core/stats.js';
 import { Notifier, onAbort, throwIfAborted } from '../../../util/async.js';
 import { getProperty } from '../../../util/guards.js';
 import { totalJsonLength } from '../../../util/json.js';
@@ -49,8 +47,12 @@ import { originOf } from '../../../util/url.js';
 import { ChangeBuffer } from './change-buffer.js';
 import { PageSizer } from './page-sizer.js';
 import { RepeatedStart } from './repeated-start.js';
-import type { FeedPage, ChangesReader, ReaderOptions } from '../../common/changes-reader.js';
-import type { FeedLogin } from '../../common/feed-login.js';
+import type {
+  FeedPage,
+  ChangesReader,
+  FeedOptions,
+  Interruption,
+} from '../../common/changes-reader.js';
 
 /** Tries of a page before the feed fails. The last ones use PouchDB's request. */
 const MAX_PAGE_TRIES = 4;
@@ -110,7 +112,7 @@ const bufferingOrigins = new Set<string>();
  * The factor by which the timeout of a page is extended for each source. It outlives the attempt. A
  * `fetch` or proxy that buffers responses shows no progress until a page is complete.
  */
-const timeoutFactors = new WeakMap<CouchDatabase, number>();
+const timeoutFactors = new WeakMap<Server, number>();
 
 /** A large page may be this many times larger than the target for a page with documents. */
 const LARGE_PAGE_FACTOR = 2;
@@ -129,23 +131,8 @@ interface PageRequest extends Omit<PageParams, 'since'> {
   repeatsStart?: boolean;
 }
 
-export interface Interruption {
-  /** A request got no response, or a 5xx status. */
-  wasOutage: boolean;
-}
-
-export interface CouchReaderOptions extends Omit<ReaderOptions, 'filter' | 'onLateRow'> {
-  source: CouchDatabase;
-  /** The target size of a page whose rows include documents. It also limits large pages. */
-  targetPageBytes: number;
-  /** Deliver the first rows of a backlog early, at the cost of an extra batch. */
-  hurriesFirstRows: boolean;
-  /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
-  onReconnect?: (interruption: Interruption) => void;
-  /** Until this is accepted, the reader sends only one request, and does not retry it. */
-  login?: FeedLogin;
-  stats: StatsCollector;
-  log: Log;
+export interface CouchReaderOptions extends Omit<FeedOptions, 'filter' | 'onLateRow'> {
+  source: Server;
 }
 
 export class CouchChangesReader implements ChangesReader {
@@ -259,7 +246,7 @@ export class CouchChangesReader implements ChangesReader {
    */
   async #estimatePending(): Promise<void> {
     this.#isEstimatingPending = true;
-    const info = (await this.#hasCheapRows) ? await this.#options.source.cachedInfo() : undefined;
+    const info = (await this.#hasCheapRows) ? await this.#options.source.info.cached() : undefined;
     if (info?.doc_count !== undefined)
       this.#buffer.estimatePending(info.doc_count + (info.doc_del_count ?? 0));
     this.#isEstimatingPending = false;
@@ -273,8 +260,8 @@ export class CouchChangesReader implements ChangesReader {
     const loginFailure = login && (await login.outcome);
     if (loginFailure) return false;
     // A gateway may hide `GET /`. A first pull sends `GET /db` anyway, which shows CouchDB too.
-    if (login && this.#firstPage) source.prefetchInfo();
-    const isCouchDB = await source.isCouchDB();
+    if (login && this.#firstPage) source.info.prefetch();
+    const isCouchDB = await source.identity.isCouchDB();
     if (isCouchDB) this.#sizer.enableSeqInterval();
     return isCouchDB;
   }
@@ -309,7 +296,7 @@ export class CouchChangesReader implements ChangesReader {
     this.#firstPage = undefined;
     if (!pendingOnServer || !(await this.#allowsLargePages())) return undefined;
 
-    const hasOneReplica = (await source.cachedInfo())?.cluster?.n === 1;
+    const hasOneReplica = (await source.info.cached())?.cluster?.n === 1;
     const repeatsStart = firstPage !== undefined && !hasOneReplica;
     const maxBytes = targetPageBytes * LARGE_PAGE_FACTOR;
     const size = this.#sizer.largePage(repeatsStart ? 0 : distinctCount, maxBytes);
@@ -409,7 +396,7 @@ export class CouchChangesReader implements ChangesReader {
       return this.#waitOutThrottling(error, tries);
     }
     if (isTimeout(error) && wasBuiltinRequest) {
-      if (!(await source.isResponding())) throw error;
+      if (!(await source.health.isResponding())) throw error;
       timeoutFactors.set(source, Math.min(MAX_TIMEOUT_FACTOR, this.#timeoutFactor * 2));
     }
     // The first retry is immediate.
@@ -620,7 +607,7 @@ export class CouchChangesReader implements ChangesReader {
     if (rows.length > 0) this.#scannedSeq = undefined;
     this.#firstPage = this.#firstPage?.concat(rows);
     this.#options.onPosition?.(this.#buffer.lastSeq);
-    if (this.#options.login) this.#options.source.recordFeedSeq(this.#buffer.lastSeq);
+    if (this.#options.login) this.#options.source.identity.recordFeedSeq(this.#buffer.lastSeq);
     this.#adaptToBodies(rows);
     this.#updated.notifyAll();
   }

@@ -2,12 +2,7 @@
 // succeed. After repeated failures, they fall back to the request that PouchDB sends.
 import { builtinReadSize } from '../../../core/options.js';
 import type { PageParams } from '../../../protocol/changes.js';
-
-/** Rows of the first page. It is small, because nothing else can start before it has arrived. */
-export const FIRST_PAGE_ROWS = 1_000;
-
-/** Rows of later pages. They are large, because each one costs a round trip. */
-export const MAX_PAGE_ROWS = 4_000;
+import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../../common/changes-reader.js';
 
 /** The size of a row without a sequence, with one leaf and a UUID for its ID, rounded up. */
 const TYPICAL_ROW_BYTES = 128;

@@ -1,7 +1,7 @@
 // Runs the plugin's own reader of a server's feed below the wrappers of `db.changes`, such as those
 // of transform-pouch. That keeps its retries and timeouts. If a wrapper asks for other changes than
 // that reader delivers, the feed has to be read with `db.changes()` instead.
-import type { CouchDatabase } from '../couch-database.js';
+import type { Server } from '../server/server.js';
 import { RestartRequiredError } from '../../../core/errors.js';
 import {
   getEventEmitterClass,
@@ -13,10 +13,10 @@ import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
 import { awaitLater } from '../../../util/async.js';
 import { clone } from '../../../util/clone.js';
 import { lateEventWaitMs, readFeed } from '../../common/read-feed.js';
-import type { FeedPage, ChangesReader, ReaderOptions } from '../../common/changes-reader.js';
+import type { FeedPage, ChangesReader, FeedOptions } from '../../common/changes-reader.js';
 
-export interface WrappedReaderOptions extends ReaderOptions {
-  source: CouchDatabase;
+export interface WrappedReaderOptions extends FeedOptions {
+  source: Server;
   /** Reads the feed with these `changesOptions`, and starts at `since`. */
   reader: ChangesReader;
 }

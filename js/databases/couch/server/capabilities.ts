@@ -1,5 +1,6 @@
 // Remembers which optimized requests a server does not support, so that not every replication has
 // to find out again. Entries expire, because the server may be upgraded or a proxy reconfigured.
+import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 
 /**
  * How long a feature is avoided after the server has rejected it. One failed request in ten minutes
@@ -10,6 +11,15 @@ const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 /** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
 export type Feature =
   'ownFeed' | 'largePages' | 'optionalInfo' | 'attachmentLookup' | 'compressedUpload';
+
+const capabilitiesByInstance = new WeakMap<PouchInstance, Capabilities>();
+
+/** All replications through one of the app's instances share the result. */
+export function capabilitiesOf(pouch: PouchInstance): Capabilities {
+  const capabilities = capabilitiesByInstance.get(pouch) ?? new Capabilities();
+  capabilitiesByInstance.set(pouch, capabilities);
+  return capabilities;
+}
 
 export class Capabilities {
   /** Times are values of `performance.now()`. */

@@ -12,7 +12,8 @@ import type { DiffFunction } from '../../../protocol/diff-result.js';
 import { docsToLeaves } from '../../../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
 import { cancelledError } from '../../../util/async.js';
-import type { Server, TransferSettings } from '../../common/transfer.js';
+import type { TransferSettings } from '../../common/transfer.js';
+import type { Server } from '../server/server.js';
 
 /** A shorter body takes only a packet or two, and is not worth the requests that confirm it. */
 const MIN_BODY_CHARS = 2_000;

@@ -16,8 +16,10 @@ import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get.js';
 import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
 import { totalStubBytes } from '../../common/attachment-stubs.js';
-import type { Server, WriteRequest } from '../../common/transfer.js';
+import type { WriteRequest } from '../../common/transfer.js';
+import type { Server } from '../server/server.js';
 import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.js';
+import { postOnce } from '../post-once.js';
 
 const OPERATION = 'Looking up attachments';
 
@@ -53,7 +55,7 @@ export async function copyWithStubs(
   if (target.capabilities.isDisabled('attachmentLookup')) return copies;
   try {
     const candidates = await selectCandidates(docs, target, request);
-    if (candidates.size === 0 || !(await target.isCouchDB())) return copies;
+    if (candidates.size === 0 || !(await target.identity.isCouchDB())) return copies;
     if (request.signal.aborted) return copies;
     const leaves = await fetchLeaves(Array.from(candidates.keys()), target);
     for (const [doc, attachments] of candidates) {
@@ -92,7 +94,7 @@ async function selectCandidates(
     const parent = await request.readAncestor?.({ id: doc._id, rev: parentRev });
     const inherited = parent ? sharedWith(parent, attachmentsOf(doc)) : attachmentsOf(doc);
     if (!isWorthLookup(doc, inherited)) continue;
-    const hasOneReplica = (await target.cachedInfo())?.cluster?.n === 1;
+    const hasOneReplica = (await target.info.cached())?.cluster?.n === 1;
     const attachments = hasOneReplica ? inherited : await neverReplaced(doc, inherited, request);
     if (isWorthLookup(doc, attachments)) candidates.set(doc, attachments);
   }
@@ -141,7 +143,7 @@ function sharedWith(ancestor: Doc, attachments: NamedAttachment[]): NamedAttachm
 async function fetchLeaves(docs: Doc[], target: Server): Promise<Doc[]> {
   const ids = new Set(docs.map(({ _id }) => _id));
   const body = JSON.stringify({ docs: Array.from(ids, (id) => ({ id })) });
-  const response = await target.postJson('_bulk_get?revs=true&att_encoding_info=true', body, {
+  const response = await postOnce(target, '_bulk_get?revs=true&att_encoding_info=true', body, {
     operation: OPERATION,
     isOptional: true,
     timeoutMs: LOOKUP_TIMEOUT_MS,

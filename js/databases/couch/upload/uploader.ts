@@ -12,7 +12,8 @@ import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
 import { MIN_LARGE_BYTES } from '../../common/lacking-files.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
-import type { Server, TransferSettings, WriteRequest } from '../../common/transfer.js';
+import type { TransferSettings, WriteRequest } from '../../common/transfer.js';
+import type { Server } from '../server/server.js';
 import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
 import { binaryByteLengthOf, UploadEncoder } from './upload-encoding.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
@@ -110,8 +111,8 @@ export class Uploader {
   async #mayOriginalsSucceed(error: unknown): Promise<boolean> {
     if (error instanceof RestartRequiredError || retryAfterOf(error) !== undefined) return false;
     // This includes a 412 for a stub.
-    if (isPermanent(error)) return !(await this.#target.isRefusing());
-    return (await this.#target.probe()) === 'responding';
+    if (isPermanent(error)) return !(await this.#target.health.isRefusing());
+    return (await this.#target.health.probe()) === 'responding';
   }
 
   async #runJob(docs: Doc[], upload: Upload): Promise<void> {

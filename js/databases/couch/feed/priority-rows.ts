@@ -1,0 +1,87 @@
+// Asks a server's feed for the documents that the `first` option selects.
+import { badShapeError } from '../../../core/errors.js';
+import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
+import {
+  buildChangesPath,
+  buildChangesRequest,
+  createChangeFilter,
+  isRawFeedRow,
+  toChangesOptions,
+  type ChangesOptions,
+} from '../../../protocol/changes.js';
+import { leavesOf } from '../../../protocol/revisions.js';
+import type { DocLeaves } from '../../../protocol/types.js';
+import type { First } from '../../../public-types.js';
+import { isArrayOf } from '../../../util/guards.js';
+import { maxReadTargetOf } from '../../common/read-sizer.js';
+import type { TransferSettings } from '../../common/transfer.js';
+import { hasCustomFeed } from '../server/bypassed-code.js';
+import type { JsonRequest, Server } from '../server/server.js';
+
+/** The `limit` if the option sets none. Further matches arrive with the other documents. */
+const MAX_ROWS = 1_000_000;
+
+/** Returns `undefined` if the option cannot be applied to this replication. */
+export async function listPriorityDocs(
+  source: Server,
+  first: First,
+  settings: TransferSettings,
+): Promise<DocLeaves[] | undefined> {
+  const { limit, doc_ids, selector } = first;
+  const { isFiltered } = buildChangesRequest(toChangesOptions(settings.options));
+  // A server applies only one filter, and documents that the replication excludes must not arrive.
+  const hasTwoFilters = isFiltered && Boolean(doc_ids || selector);
+  if (hasTwoFilters || hasCustomFeed(source.pouch)) return undefined;
+
+  if (doc_ids && !selector) return readChanges(source, settings, { doc_ids }, limit);
+  if (isFiltered) return readChanges(source, settings, {}, limit);
+  // Without this condition, deletions would use up the limit.
+  const notDeleted = { selector: { ...selector, _deleted: { $exists: false } } };
+  const matches = await readChanges(source, settings, doc_ids ? { doc_ids } : notDeleted, limit);
+  // With a selector, the feed omits the leaves that do not match, so ask again by ID.
+  return selector
+    ? readChanges(source, settings, { doc_ids: matches.map(({ id }) => id) })
+    : matches;
+}
+
+/** Returns the rows of documents that are not deleted. With a limit, these are the newest ones. */
+async function readChanges(
+  source: Server,
+  { options, pluginOptions }: TransferSettings,
+  filter: ChangesOptions,
+  limit?: number,
+): Promise<DocLeaves[]> {
+  const operation = 'Reading the changes';
+  const { query, body } = buildChangesRequest({
+    ...toChangesOptions(options),
+    heartbeat: false,
+    ...filter,
+  });
+  // In a cluster, the order is only approximate, because the shards are merged as they respond.
+  const orderedQuery = limit ? `${query}&descending=true` : query;
+  const path = buildChangesPath(orderedQuery, { since: 0, limit: limit ?? MAX_ROWS });
+  const request: Partial<JsonRequest> = body
+    ? { method: 'POST', body, headers: JSON_HEADERS }
+    : { headers: ACCEPT_JSON };
+  const matchesFilter = createChangeFilter(options);
+  const matches: DocLeaves[] = [];
+  // The filter removes the documents from the rows, so it runs while they arrive.
+  const onResults = (rows: unknown) => {
+    if (!isArrayOf(rows, isRawFeedRow))
+      throw badShapeError(
+        { operation, url: source.baseUrl },
+        'the response has no valid `results`',
+      );
+    for (const row of rows) {
+      if (matchesFilter(row) && !row.deleted) matches.push({ id: row.id, leaves: leavesOf(row) });
+    }
+  };
+  const earlyResults = { onResults, maxBytes: maxReadTargetOf(pluginOptions) };
+  const response = await source.requestJson(path, {
+    ...request,
+    operation,
+    earlyResults,
+  });
+  onResults(response.results);
+  return matches;
+}

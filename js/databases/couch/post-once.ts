@@ -1,0 +1,25 @@
+// Sends a single small request through the planner, so that it waits while the server throttles.
+import type { RequestBody } from '../../http/types.js';
+import { Job } from './job.js';
+import type { JsonRequest, Server } from './server/server.js';
+
+/** Sends a POST whose body is JSON, without retries. See {@link Server.requestJson}. */
+export async function postOnce(
+  server: Server,
+  path: string,
+  body: RequestBody,
+  request: JsonRequest,
+): Promise<Record<string, unknown>> {
+  let response = {};
+  const job = new Job<string>({
+    server,
+    settings: { kind: 'check', maxFailures: 1 },
+    send: async (planned) => {
+      response = await planned.postJson(path, body, { timeoutMs: undefined, ...request });
+      planned.report(planned.items);
+    },
+    signal: server.signal,
+  });
+  await job.run([path]);
+  return response;
+}

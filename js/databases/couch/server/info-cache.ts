@@ -1,0 +1,155 @@
+// Requests and caches the result of `GET /db`. As in PouchDB, that also creates a missing database.
+import { requestError, statusError, type RequestContext } from '../../../core/errors.js';
+import type { Log } from '../../../core/log.js';
+import type { HttpClient } from '../../../http/client.js';
+import { Deadline } from '../../../http/deadline.js';
+import { usesBasicAuth } from '../../../http/lockout-guard.js';
+import type { HttpSetup } from '../../../pouchdb-internals/http-setup.js';
+import type { PouchInstance } from '../../../pouchdb-internals/members.js';
+import { parseDatabaseInfo } from '../../../protocol/database-info.js';
+import type { DatabaseInfo } from '../../../protocol/types.js';
+import { resolveWithin } from '../../../util/async.js';
+import { getProperty } from '../../../util/guards.js';
+import type { Endpoint } from '../../common/private-adapter.js';
+import type { Capabilities } from './capabilities.js';
+import { OPTIONAL_RETRY_MS, type MetadataRequests } from './metadata-requests.js';
+
+const OPERATION = 'Reading the database information';
+
+/** With `skip_setup`, how long the replication waits for a `GET /db` that it can do without. */
+const OPTIONAL_INFO_WAIT_MS = 5_000;
+
+export interface InfoCacheOptions {
+  pouch: PouchInstance;
+  endpoint: Endpoint;
+  setup: HttpSetup;
+  /** The adapter's option `skip_setup`. */
+  skipsSetup: boolean;
+  client: HttpClient;
+  requests: MetadataRequests;
+  capabilities: Capabilities;
+  /** Receives each result. */
+  onInfo: (info: DatabaseInfo) => void;
+  log: Log;
+}
+
+export class InfoCache {
+  readonly #options: InfoCacheOptions;
+  readonly #context: RequestContext;
+  #info: Promise<DatabaseInfo> | undefined;
+  /** The result of `#info`, or `undefined` if it fails or takes too long. */
+  #timelyInfo: Promise<DatabaseInfo | undefined> | undefined;
+  #latest: DatabaseInfo | undefined;
+  #hasRequested = false;
+
+  constructor(options: InfoCacheOptions) {
+    this.#options = options;
+    this.#context = { operation: OPERATION, url: options.endpoint.baseUrl };
+  }
+
+  /** The latest result of {@link read} that has arrived. */
+  get latest(): DatabaseInfo | undefined {
+    return this.#latest;
+  }
+
+  /** Returns the result of `GET /db`. A valid result is cached. */
+  read(): Promise<DatabaseInfo> {
+    return this.#info ?? this.#cache(this.#fetch());
+  }
+
+  /** Like {@link read}, but returns `undefined` if the request fails or takes too long. */
+  async readOptional(): Promise<DatabaseInfo | undefined> {
+    const { capabilities, log } = this.#options;
+    if (capabilities.isDisabled('optionalInfo')) return this.cached();
+    this.read().catch(log.ignoreFailureOf(OPERATION));
+    return this.cached();
+  }
+
+  /** Starts the request in the background, unless it was sent before. */
+  prefetch(): void {
+    if (!this.#hasRequested) void this.readOptional();
+  }
+
+  /** Returns the result of an earlier {@link read}, if it succeeds in time. Sends no request. */
+  async cached(): Promise<DatabaseInfo | undefined> {
+    return this.#timelyInfo;
+  }
+
+  /** Makes the next {@link read} ask the server. */
+  forget(): void {
+    this.#info = undefined;
+    this.#timelyInfo = undefined;
+    this.#latest = undefined;
+  }
+
+  /** With `skip_setup`, errors are ignored: PouchDB sends no request, and a gateway may forbid it. */
+  async ensureExists(): Promise<void> {
+    await (this.#options.skipsSetup ? this.readOptional() : this.read());
+  }
+
+  /** Like {@link ensureExists}, after another request has got a 404. */
+  async createIfAllowed(): Promise<void> {
+    await (this.#mayCreate ? this.#cache(this.#create()) : this.ensureExists());
+  }
+
+  /** Only the app's instance may create the database, and it only does so on its first use. */
+  get #mayCreate(): boolean {
+    const { skipsSetup, setup } = this.#options;
+    return !skipsSetup && !setup.isComplete;
+  }
+
+  #cache(info: Promise<DatabaseInfo>): Promise<DatabaseInfo> {
+    this.#hasRequested = true;
+    this.#info = info;
+    this.#timelyInfo = this.#limitWait(info);
+    const forget = () => this.forget();
+    // A response without `update_seq` comes from a proxy, not from the database.
+    info.then(({ update_seq }) => update_seq ?? forget(), forget);
+    return info;
+  }
+
+  /** With `skip_setup`, PouchDB's push never sends `GET /db`, so it must not depend on an answer. */
+  async #limitWait(info: Promise<DatabaseInfo>): Promise<DatabaseInfo | undefined> {
+    const { skipsSetup, client } = this.#options;
+    const result = info.catch(() => undefined);
+    if (!skipsSetup) return result;
+    return resolveWithin(result, OPTIONAL_INFO_WAIT_MS, client.signal);
+  }
+
+  async #fetch(): Promise<DatabaseInfo> {
+    const { endpoint, skipsSetup, client, requests, capabilities } = this.#options;
+    // Otherwise, a 401 may only mean that a session has expired.
+    const isRefusalFinal = usesBasicAuth(endpoint.headers) || client.isLoggedIn;
+    const response = skipsSetup
+      ? await requests.getOptional(endpoint.baseUrl, OPERATION, OPTIONAL_RETRY_MS)
+      : await requests.getWithRetries(endpoint.baseUrl, { operation: OPERATION });
+    const { status } = response;
+    if (status === 401 && skipsSetup && isRefusalFinal) capabilities.disable('optionalInfo');
+    const body = await response.json().catch(() => undefined);
+    if (response.ok && body === undefined) {
+      throw requestError(this.#context, 'the response is not valid JSON', {
+        code: 'fast_sync_bad_json',
+      });
+    }
+    if (status === 404 && this.#mayCreate) return this.#create();
+    const isRefused = status === 401 || (!response.ok && Boolean(getProperty(body, 'error')));
+    if (isRefused) throw statusError(this.#context, body, { status });
+    return this.#record(body);
+  }
+
+  async #create(): Promise<DatabaseInfo> {
+    const { pouch, client } = this.#options;
+    const { signal, stallTimeoutMs } = client;
+    const deadline = new Deadline({ context: this.#context, timeoutMs: stallTimeoutMs, signal });
+    const body = await deadline.run(() => pouch.info()).finally(() => deadline.end());
+    if (getProperty(body, 'error')) throw statusError(this.#context, body, { status: 404 });
+    return this.#record(body);
+  }
+
+  #record(body: unknown): DatabaseInfo {
+    const info = parseDatabaseInfo(body);
+    this.#latest = info;
+    this.#options.onInfo(info);
+    return info;
+  }
+}
