@@ -4,7 +4,7 @@ import { requestError, type RequestContext } from '../core/errors.js';
 import { startTimeout } from '../platform/timers.js';
 import { sleep } from '../util/async.js';
 import { hasQueueMovedSince } from './deadline.js';
-import { MAX_RETRY_DELAY_MS, retryAfterOf } from './error-classes.js';
+import { MAX_RETRY_DELAY_MS, retryAfterOf } from './retry-delays.js';
 import type { HttpResponse } from './types.js';
 
 /** The server is probed once it has been silent for this share of the `stallTimeout` option. */

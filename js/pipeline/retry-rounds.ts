@@ -3,7 +3,7 @@
 //
 // A round tries the oldest document, which keeps the order if the server has recovered. If that
 // fails, it tries one other, so that a bad document cannot block the rest. All follow a success.
-import { backoffDelay } from '../http/error-classes.js';
+import { backoffDelay } from '../http/retry-delays.js';
 
 /** The first delay before a failed revision is retried. Quick retries have already failed. */
 const INITIAL_BACKOFF_MS = 4_000;

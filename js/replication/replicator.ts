@@ -11,13 +11,12 @@ import {
   WithheldEventsError,
 } from '../core/errors.js';
 import {
-  backoffDelay,
   isFetchFailure,
   isNetworkError,
   isThrottled,
   markAsNetworkError,
-  MAX_RETRY_DELAY_MS,
 } from '../http/error-classes.js';
+import { backoffDelay, MAX_RETRY_DELAY_MS } from '../http/retry-delays.js';
 import { isStorageFailure } from '../pouchdb-internals/adapters/idb-recovery.js';
 import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.js';
 import { isLive } from '../pouchdb-internals/members.js';

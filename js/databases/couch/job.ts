@@ -19,7 +19,8 @@ import {
   RestartRequiredError,
 } from '../../core/errors.js';
 import { CutoffError } from '../../http/body.js';
-import { classifyError, responseStatusOf, retryAfterOf } from '../../http/error-classes.js';
+import { classifyError, responseStatusOf } from '../../http/error-classes.js';
+import { retryAfterOf } from '../../http/retry-delays.js';
 import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { isWrapped } from '../../pouchdb-internals/wrappers.js';

@@ -4,7 +4,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { FastSyncError } from '../../../js/core/errors.js';
-import { backoffDelay, classifyError, parseRetryAfter } from '../../../js/http/error-classes.js';
+import { classifyError } from '../../../js/http/error-classes.js';
+import { backoffDelay, parseRetryAfter } from '../../../js/http/retry-delays.js';
 
 /** @import { ErrorCode } from '../../../js/public-types.js' */
 

@@ -20,11 +20,10 @@ import {
   isPermanent,
   isThrottled,
   isTimeout,
-  MAX_RETRY_DELAY_MS,
   MAX_TRIES,
   mayBeOutage,
-  retryDelay,
 } from '../../../http/error-classes.js';
+import { MAX_RETRY_DELAY_MS, retryDelay } from '../../../http/retry-delays.js';
 import { mayBeRateLimited, retry, type FailedTry } from '../../../http/retry.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';

@@ -3,7 +3,8 @@
 // Attachments that the server has are sent as stubs. If that fails, the document is sent as PouchDB
 // would send it, before any later one.
 import { isDenial, RestartRequiredError } from '../../../core/errors.js';
-import { isPermanent, retryAfterOf } from '../../../http/error-classes.js';
+import { isPermanent } from '../../../http/error-classes.js';
+import { retryAfterOf } from '../../../http/retry-delays.js';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
 import type { DiffFunction } from '../../../protocol/diff-result.js';
