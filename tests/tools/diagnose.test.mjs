@@ -16,7 +16,13 @@ import {
   simulateRoundRobin,
 } from '../support/degraded-servers.mjs';
 import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
-import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../support/fixtures.mjs';
+import {
+  makeDocs,
+  makeFileDoc,
+  makeReplicatedDoc,
+  makeRev,
+  setupServer,
+} from '../support/fixtures.mjs';
 import { createLocalDb, loadFreshPouchDB } from '../support/pouchdb.mjs';
 import '../support/virtual-time.mjs';
 
@@ -98,6 +104,34 @@ for (const [id, scenario] of Object.entries(SCENARIOS_BY_FINDING)) {
     assert.equal(diagnosis.summary, diagnosis.findings[0].text);
   });
 }
+
+/**
+ * Returns the finding about the attachments of a database that has one file of each size.
+ *
+ * @param {import('node:test').TestContext} t
+ * @param {number[]} byteLengths
+ */
+async function diagnoseFiles(t, byteLengths) {
+  const files = byteLengths.map((byteLength, index) => makeFileDoc(`file-${index}`, byteLength));
+  const { database, url } = await setupServer(t);
+  database.bulkDocs(files);
+  const { findings } = await diagnose(openRemote(url));
+  return findings.find(({ id }) => id === 'attachments');
+}
+
+test('advises filesLast only for attachments that it would defer', async (t) => {
+  const large = await diagnoseFiles(t, Array(20).fill(256 * 1024));
+  assert.match(large.advice, /filesLast/);
+
+  const small = await diagnoseFiles(t, Array(20).fill(256 * 1024 - 1));
+  assert.doesNotMatch(small.advice, /filesLast/);
+});
+
+test('advises filesLast for a few photos among many thumbnails', async (t) => {
+  const finding = await diagnoseFiles(t, [2_000_000, 2_000_000, ...Array(98).fill(10_000)]);
+  assert.equal(finding.text, '99% of the data is attachments, with an average size of 50 kB.');
+  assert.match(finding.advice, /filesLast/);
+});
 
 test('finds nothing on a healthy server, and writes nothing to it', async (t) => {
   const { diagnosis, couch, findingIds } = await runDiagnosis(t);

@@ -10,7 +10,7 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { addSlowFilter, makeTombstones } from '../support/degraded-servers.mjs';
 import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
-import { makeDocs, setupServer } from '../support/fixtures.mjs';
+import { makeDocs, makeFileDoc, setupServer } from '../support/fixtures.mjs';
 
 const DOCTOR_BIN = fileURLToPath(new URL('../../tools/doctor/bin.js', import.meta.url));
 
@@ -95,6 +95,16 @@ test('prints the diagnosis as plain text or as JSON', async (t) => {
   assert.ok(diagnosis.findings.some(({ id }) => id === 'tombstones'));
   assert.equal(diagnosis.url, url);
   assert.equal(couch.findRequests(/^(PUT|DELETE)/).length, 0);
+});
+
+test('counts the attachments even if few documents have one', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 98 });
+  const withoutFiles = await runDoctor([url]);
+  assert.match(withoutFiles.stdout, /^ +attachments +none in a sample of 98 documents$/m);
+
+  database.bulkDocs(['a', 'b'].map((id) => makeFileDoc(id, 3_000_000)));
+  const withFiles = await runDoctor([url]);
+  assert.match(withFiles.stdout, /^ +attachments +2 \(6 MB\) in a sample of 100 documents$/m);
 });
 
 test('sends a wrong password only once, and explains how to supply a missing one', async (t) => {

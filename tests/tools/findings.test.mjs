@@ -71,6 +71,7 @@ function makeMeasurements(rttMs, { network, feed, documents, sample, ...otherOve
         revisions: 2,
         attachments: 0,
         attachmentBytes: 0,
+        largeAttachmentBytes: 0,
         ...sample,
       },
       ...documents,
@@ -145,7 +146,9 @@ test('reports exactly one finding for each problem in isolation', () => {
     },
     server: { documents: { timings: bulkGetTimings(healthyBulkGetMs + 400), concurrent: [] } },
     local: { writes: { withHistory: timing(3), withoutHistory: timing(3) } },
-    attachments: { sample: { attachments: 1, attachmentBytes: 400_000 } },
+    attachments: {
+      sample: { attachments: 1, attachmentBytes: 400_000, largeAttachmentBytes: 400_000 },
+    },
   };
   for (const [id, overrides] of Object.entries(overridesById)) {
     assert.deepEqual(getFindingIds(makeMeasurements(rttMs, overrides)), [id], id);

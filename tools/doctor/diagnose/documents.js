@@ -19,6 +19,9 @@ const CONCURRENCY_LEVELS = [2, 4, 8];
 /** A concurrency level is skipped if its responses would total more than this many bytes. */
 const MAX_CONCURRENT_BYTES = 8 * MAX_BYTES_PER_BATCH;
 
+/** pouchdb-fast-sync's `filesLast` defers a revision with this many bytes of attachments, or more. */
+const MIN_LARGE_ATTACHMENT_BYTES = 256 * 1024;
+
 /** The query strings that are compared. */
 const QUERIES = {
   plain: 'revs=true',
@@ -55,6 +58,7 @@ const QUERIES = {
  * @property {number} revisions - Length of the revision history.
  * @property {number} attachments
  * @property {number} attachmentBytes
+ * @property {number} largeAttachmentBytes - The part of `attachmentBytes` that `filesLast` defers.
  */
 
 /**
@@ -209,12 +213,18 @@ function summarizeResponses(responses) {
  */
 function getSampleStats(docs, responses) {
   const stubsPerDoc = docs.map((doc) => Object.values(doc._attachments ?? {}));
+  const attachmentBytesPerDoc = stubsPerDoc.map((stubs) =>
+    sum(stubs.map((stub) => stub.length ?? 0)),
+  );
   return {
     docCount: docs.length,
     bytes: sum(responses.map(({ bytes }) => bytes)) / Math.max(1, docs.length),
     revisions: mean(docs.map((doc) => doc._revisions?.ids.length ?? 1)),
     attachments: mean(stubsPerDoc.map((stubs) => stubs.length)),
-    attachmentBytes: mean(stubsPerDoc.map((stubs) => sum(stubs.map((stub) => stub.length ?? 0)))),
+    attachmentBytes: mean(attachmentBytesPerDoc),
+    largeAttachmentBytes: mean(
+      attachmentBytesPerDoc.map((bytes) => (bytes >= MIN_LARGE_ATTACHMENT_BYTES ? bytes : 0)),
+    ),
   };
 }
 

@@ -247,10 +247,17 @@ const RULES = {
   attachments: {
     applies: (measurements) => getAttachmentFraction(measurements) >= THRESHOLDS.attachmentFraction,
     costsIfFixed: () => ({ attachmentsPerDoc: 0, attachmentTransferMs: 0 }),
-    describe: (measurements) => ({
-      text: `${formatPercent(getAttachmentFraction(measurements))} of the data is attachments: ${formatApproximateBytes(measurements.documents.sample.attachmentBytes)} per document.`,
-      advice: 'Store large files elsewhere, and keep only their URL in the document.',
-    }),
+    describe(measurements) {
+      const { attachments, attachmentBytes, largeAttachmentBytes } = measurements.documents.sample;
+      const areMostlyLarge = largeAttachmentBytes >= attachmentBytes / 2;
+      return {
+        text: `${formatPercent(getAttachmentFraction(measurements))} of the data is attachments, with an average size of ${formatApproximateBytes(attachmentBytes / attachments)}.`,
+        advice: areMostlyLarge
+          ? 'Give each large file a document of its own, and use pouchdb-fast-sync with `filesLast: true`, so that the other documents arrive first. ' +
+            'The whole sync only gets shorter if you leave the files out, and fetch them on demand.'
+          : 'Plain PouchDB sends a request for each attachment. Use pouchdb-fast-sync, which downloads small ones in bulk.',
+      };
+    },
   },
 };
 

@@ -1,5 +1,6 @@
 // Formats a diagnosis for the terminal: findings, predicted sync times and measurements.
 import {
+  formatApproximateBytes,
   formatApproximateDuration,
   formatCount,
   formatPercent,
@@ -109,7 +110,6 @@ function getDocumentRows({ documents, feed }) {
   const averages = [
     `${formatCount(sample.bytes)} bytes`,
     `revisions: ${formatCount(sample.revisions)}`,
-    `attachments: ${Number(sample.attachments.toFixed(1))}`,
     `in conflict: ${formatPercent(feed.conflictRate)}`,
   ];
   return [
@@ -119,8 +119,21 @@ function getDocumentRows({ documents, feed }) {
     ['  without revs', formatTiming(timings.withoutHistory)],
     ['  documents per second', throughputs.join(', ')],
     ['average document', averages.join('; ')],
+    ['attachments', formatAttachments(sample)],
     ['bandwidth', bytesPerSecond ? `${Number((bytesPerSecond / 1e6).toPrecision(2))} MB/s` : ''],
   ];
+}
+
+/**
+ * Formats the totals of the sample. A few large files would round to an average of 0 per document.
+ *
+ * @param {import('../diagnose/documents.js').SampleStats} sample
+ */
+function formatAttachments({ docCount, attachments, attachmentBytes }) {
+  const sampleText = `in a sample of ${pluralize(docCount, 'document')}`;
+  if (attachments === 0) return `none ${sampleText}`;
+  const totalSize = formatApproximateBytes(attachmentBytes * docCount);
+  return `${formatCount(attachments * docCount)} (${totalSize}) ${sampleText}`;
 }
 
 /** @param {Measurements} measurements */
