@@ -127,6 +127,47 @@ async function trackLongPolls(page) {
   return dbNames;
 }
 
+/** Page code that collects every sync in `syncs`. It needs `PouchDB`, with the plugin installed. */
+const RECORD_SYNCS = `
+  window.syncs = [];
+  const { sync } = PouchDB;
+  PouchDB.sync = function (...args) {
+    syncs.push(sync.apply(this, args));
+    return syncs.at(-1);
+  };`;
+
+/**
+ * Returns the queries for a page that has `RECORD_SYNCS`, and its databases by name in `dbs`.
+ *
+ * @param {import('puppeteer-core').Page} page
+ */
+async function observeSyncPage(page) {
+  const openFeeds = await trackLongPolls(page);
+  const waitForFeeds = (...dbNames) =>
+    waitUntil(
+      `long polls for [${dbNames}]`,
+      () => [...openFeeds.values()].join() === dbNames.join(),
+    );
+  const waitForText = (text) => page.waitForFunction(`document.body.innerText === '${text}'`);
+  const readStates = () => page.evaluate('syncs.map((sync) => sync.fastSync.status.state)');
+  const countDocs = (name) =>
+    page.evaluate(`dbs.${name}.allDocs().then(({ rows }) => rows.length)`);
+  return { waitForFeeds, waitForText, readStates, countDocs };
+}
+
+/**
+ * Makes the server respond to every POST with 401, and returns the fault.
+ *
+ * @param {Awaited<ReturnType<typeof startSeededServer>>} couch
+ */
+function expireSession(couch) {
+  return couch.faults.add({
+    when: { method: 'POST' },
+    times: Infinity,
+    action: faults.status(401, { error: 'unauthorized', reason: 'The session has expired.' }),
+  });
+}
+
 test('the Vite recipe syncs', async (t) => {
   const couch = await startSeededServer(t);
   const script = `
@@ -313,12 +354,7 @@ test('the React recipe runs one sync in StrictMode, for the current database', a
       import { notes } from './notes';
       import { SyncStatus } from './SyncStatus';
 
-      window.syncs = [];
-      const { sync } = PouchDB;
-      PouchDB.sync = function (...args) {
-        syncs.push(sync.apply(this, args));
-        return syncs.at(-1);
-      };
+      ${RECORD_SYNCS}
       window.dbs = { notes, other: new PouchDB('other') };
       window.root = createRoot(document.querySelector('main'));
       window.show = (name, key) => {
@@ -338,16 +374,7 @@ test('the React recipe runs one sync in StrictMode, for the current database', a
     define: { global: 'globalThis', 'process.env.NODE_ENV': '"development"' },
   });
   const { page, messages } = await openIndexPage(t, chromium, projectDir);
-  const openFeeds = await trackLongPolls(page);
-  const waitForFeeds = (...dbNames) =>
-    waitUntil(
-      `long polls for [${dbNames}]`,
-      () => [...openFeeds.values()].join() === dbNames.join(),
-    );
-  const waitForText = (text) => page.waitForFunction(`document.body.innerText === '${text}'`);
-  const readStates = () => page.evaluate('syncs.map((sync) => sync.fastSync.status.state)');
-  const countDocs = (name) =>
-    page.evaluate(`dbs.${name}.allDocs().then(({ rows }) => rows.length)`);
+  const { waitForFeeds, waitForText, readStates, countDocs } = await observeSyncPage(page);
 
   await page.evaluate(`show('notes')`);
   await waitForText('up-to-date');
@@ -360,11 +387,7 @@ test('the React recipe runs one sync in StrictMode, for the current database', a
   assert.deepEqual(await readStates(), ['stopped', 'stopped', 'up-to-date']);
   assert.deepEqual([await countDocs('notes'), await countDocs('other')], [SEEDED_DOC_COUNT, 1]);
 
-  const expiry = couch.faults.add({
-    when: { method: 'POST' },
-    times: Infinity,
-    action: faults.status(401, { error: 'unauthorized', reason: 'The session has expired.' }),
-  });
+  const expiry = expireSession(couch);
   await page.evaluate(`dbs.other.put({ _id: 'edit' })`);
   await waitForText('Please log in again.');
   await waitForFeeds();
@@ -377,6 +400,66 @@ test('the React recipe runs one sync in StrictMode, for the current database', a
   await page.evaluate('root.unmount()');
   await waitForFeeds();
   assert.ok(await page.evaluate('syncs.every((sync) => sync.canceled)'));
+  assert.doesNotMatch(messages.join('\n'), /^(pageerror|warn)/m);
+});
+
+test('the Vue recipe runs one sync, for the current database, through reactive proxies', async (t) => {
+  const couch = await startSeededServer(t);
+  couch.db('other').put({ _id: 'other-note' });
+  const script = `
+    import PouchDB from 'pouchdb-browser';
+    import { createApp, h, reactive } from 'vue';
+    import { notes } from './notes';
+    import SyncStatus from './SyncStatus.vue';
+
+    ${RECORD_SYNCS}
+    window.dbs = reactive({ notes, other: new PouchDB('other') });
+    window.draft = reactive({ _id: 'edit', tags: [{ name: 'nested' }] });
+    const props = reactive({});
+    window.show = (name, key) => {
+      Object.assign(props, { key, db: dbs[name], url: '${couch.url}/' + name });
+    };
+    window.app = createApp(() => props.db && h(SyncStatus, { ...props }));
+    app.mount('main');
+    window.outcome = true;`;
+  const projectDir = await createTempProject(t, {
+    ...extractFiles(couch, ['notes.ts', 'composables/useSync.ts', 'SyncStatus.vue']),
+    'index.html': makeHtml('<main></main>', moduleScript(script)),
+    // Vue only warns in a development build.
+    'vite.config.js': `
+      import vue from '@vitejs/plugin-vue';
+      const define = { global: 'globalThis', 'process.env.NODE_ENV': '"development"' };
+      export default { define, plugins: [vue()] };`,
+  });
+  const { page, messages } = await openIndexPage(t, chromium, await buildWithVite(projectDir));
+  const { waitForFeeds, waitForText, readStates, countDocs } = await observeSyncPage(page);
+
+  await page.evaluate(`show('notes')`);
+  await waitForText('up-to-date');
+  await waitForFeeds('notes');
+  assert.deepEqual(await readStates(), ['up-to-date']);
+  assert.equal(await page.evaluate('syncs[0].fastSync.stats.pull.withoutEngine'), null);
+
+  await page.evaluate(`show('other')`);
+  await waitForFeeds('other');
+  await waitForText('up-to-date');
+  assert.deepEqual(await readStates(), ['stopped', 'up-to-date']);
+  assert.deepEqual([await countDocs('notes'), await countDocs('other')], [SEEDED_DOC_COUNT, 1]);
+
+  const expiry = expireSession(couch);
+  await page.evaluate('dbs.other.put(draft)');
+  assert.equal(await page.evaluate('draft._rev'), undefined);
+  await waitForText('Please log in again.');
+  await waitForFeeds();
+  expiry.remove();
+  await page.evaluate(`show('other', 'after the login')`);
+  await waitForText('up-to-date');
+  await waitForFeeds('other');
+  assert.deepEqual(couch.db('other').get('edit').tags, [{ name: 'nested' }]);
+
+  await page.evaluate('app.unmount()');
+  await waitForFeeds();
+  assert.deepEqual(await page.evaluate('syncs.map((sync) => sync.canceled)'), [true, true, true]);
   assert.doesNotMatch(messages.join('\n'), /^(pageerror|warn)/m);
 });
 
