@@ -25,8 +25,8 @@ export interface FastSync {
 export interface Options {
   /**
    * The maximum number of parallel requests for documents: a whole number from 1 to 6. The plugin
-   * uses fewer while the server is overloaded. Fallback requests after repeated failures have the
-   * same limit, and are counted separately.
+   * uses fewer while the server is overloaded. If it is set, the limit includes attachments.
+   * Otherwise, up to 100 of those are requested at once, as by PouchDB.
    *
    * @defaultValue 4
    */
@@ -44,15 +44,17 @@ export interface Options {
   /**
    * The time in milliseconds after which a request that receives no data is aborted and retried: at
    * least 1000. Filtered feeds, which may send nothing for minutes, get 15 times as long. Until
-   * a server first responds, requests are retried for 15 times as long, in case it is starting.
+   * a server first responds, requests are retried for 15 times as long, in case it is starting. The
+   * option has no effect without the engine.
    *
    * @defaultValue 20000
    */
   stallTimeout?: number | undefined;
   /**
    * Documents that are fetched before all others when a pull from a server has no checkpoint yet.
-   * The `first` event is emitted when they can be read. It is ignored if the pull continues from a
-   * checkpoint or from `since`, and for uploads.
+   * The `first` event is emitted when they can be read. The option is ignored, without an event, if
+   * the pull continues from a checkpoint or from `since`, and if the source is local. Without the
+   * engine, the event has no IDs.
    */
   first?: First | undefined;
   /**
@@ -71,7 +73,7 @@ export interface Options {
    * CORS `headers` must include `content-encoding`. If the server, a proxy or the platform does not
    * support it, or the remote database has a custom `fetch` without `transparentFetch`, uploads are
    * sent uncompressed, and the reason is logged to `logger`. For photos, compression wins back
-   * nearly all of the third that base64 adds.
+   * nearly all of the third that base64 adds. The option has no effect without the engine.
    *
    * @defaultValue false
    */
@@ -88,8 +90,9 @@ export interface Options {
   /**
    * Receives diagnostic messages, for example `console`. `debug` gets state changes, retries and
    * errors that the replication can ignore. `warn` gets fallbacks, restarts and failed attempts.
+   * Without a logger, only warnings about the setup are written, to the console.
    *
-   * @defaultValue no logging
+   * @defaultValue none
    */
   logger?: Logger | undefined;
   /**
@@ -152,7 +155,8 @@ export interface Status {
    * - `error`: something else has failed; see `error`.
    * - `stopped`: the replication was cancelled, or has completed while uploads may be pending.
    *
-   * With `retry`, the replication continues by itself after `offline` and `error`.
+   * With `retry`, the replication continues by itself after `offline` and `error`, except after
+   * status 401 or 403, or if the local database was deleted.
    */
   state: 'connecting' | 'syncing' | 'up-to-date' | 'offline' | 'error' | 'stopped';
   /**
@@ -174,7 +178,7 @@ export interface Status {
   totalChanges: number | null;
   /**
    * How many of those changes are not written yet. It is `null` if that is unknown, as while
-   * offline, and after an error or `cancel()` has ended the replication.
+   * offline, in the state `stopped`, and after an error has ended the replication.
    */
   pendingChanges: number | null;
   /**
@@ -237,7 +241,10 @@ export interface Stats {
    * used, both databases are local, or the replication is still waiting for the engine.
    */
   withoutEngine: string | null;
-  /** The bytes received. For JSON, this is the length of the text in UTF-16 code units. */
+  /**
+   * The bytes received. For JSON, this is the length of the text in UTF-16 code units. Without the
+   * engine, neither these nor `bytesSent` are counted.
+   */
   bytes: number;
   /**
    * The bytes of documents and attachments sent to a server, counted the same way. A compressed
@@ -409,7 +416,7 @@ declare global {
       }
 
       interface ReplicationEventEmitter<Content extends {}, C, F> {
-        /** Is emitted once, when the documents of the `first` option can be read. */
+        /** Is emitted at most once, when the documents of the `first` option can be read. */
         on(event: 'first', listener: FirstListener): this;
         /** Is emitted whenever `fastSync.status` changes. */
         on(event: 'status', listener: StatusListener): this;

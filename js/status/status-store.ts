@@ -1,5 +1,5 @@
-// Holds the value of `fastSync.status`. It exists before the rest of the plugin is loaded, so that
-// an app can read the status at once.
+// Holds the value of `fastSync.status`. It exists before the replication starts, so that an app can
+// read the status at once.
 import type { Status } from '../public-types.js';
 import { UNKNOWN_PROGRESS } from './status-progress.js';
 
