@@ -1,0 +1,132 @@
+// Waits for further changes with long polls, once a feed has caught up.
+//
+// A long poll can die without being closed, for example if a phone changes networks. It therefore
+// asks for heartbeats. If they stop, or a long poll fails in any other way, a normal request
+// follows, which the server responds to at once. The feed only fails if that fails too.
+import { nextPollDelayMs, stopPolling, tryAcquireSlot } from '../../../http/longpoll-slots.js';
+import { retry } from '../../../http/retry.js';
+import { parseChangesResponse, type ChangesResponse } from '../../../protocol/changes.js';
+import type { RawFeedRow, Seq } from '../../../protocol/types.js';
+import { onAbort, throwIfAborted, type Notifier } from '../../../util/async.js';
+import { originOf } from '../../../util/url.js';
+import type { FeedOptions } from '../../common/changes-reader.js';
+import type { Server } from '../server/server.js';
+import type { ChangeBuffer } from './change-buffer.js';
+import type { FeedClient, FeedRequest } from './feed-client.js';
+import type { FeedRetrier } from './feed-retrier.js';
+import type { PageSizer } from './page-sizer.js';
+import type { RowReceiver } from './row-receiver.js';
+
+/** The minimum time between two long polls, in case the server ends each one immediately. */
+const MIN_LONG_POLL_INTERVAL_MS = 1_000;
+
+interface LiveReaderOptions extends Pick<FeedOptions, 'onReconnect' | 'signal'> {
+  source: Server;
+  client: FeedClient;
+  retrier: FeedRetrier;
+  receiver: RowReceiver;
+  buffer: Pick<ChangeBuffer, 'totalCount' | 'lastSeq' | 'setPendingOnServer'>;
+  sizer: Pick<PageSizer, 'rows' | 'grow'>;
+  /** Is notified to end a delay between two requests. */
+  pollRequested: Notifier;
+}
+
+export class LiveReader {
+  readonly #options: LiveReaderOptions;
+  /** Set while a long poll is in flight. */
+  #longPoll: AbortController | undefined;
+  /**
+   * How far the server has searched without finding a change that matches the filter. No checkpoint
+   * covers it, so it is dropped after an interruption: a restored server would reuse those
+   * sequences.
+   */
+  #scannedSeq: Seq | undefined;
+
+  constructor(options: LiveReaderOptions) {
+    this.#options = options;
+    onAbort(options.signal, () => stopPolling(this));
+  }
+
+  /** Returns once at least one row was added to the buffer. */
+  async read(): Promise<void> {
+    const { client, buffer, sizer, pollRequested, onReconnect, signal } = this.#options;
+    const countBefore = buffer.totalCount;
+    while (buffer.totalCount === countBefore) {
+      throwIfAborted(signal);
+      const interruption = client.takeInterruption();
+      if (interruption) onReconnect?.(interruption);
+
+      const startedAt = performance.now();
+      const { results, lastSeq, pending } = (await this.#tryLongPoll()) ?? (await this.#poll());
+      this.#addRows(results);
+      buffer.setPendingOnServer(pending);
+      const rowCount = buffer.totalCount - countBefore;
+      sizer.grow(rowCount);
+      if (rowCount === 0) this.#scannedSeq = lastSeq;
+      const hasEndedEarly = performance.now() - startedAt < MIN_LONG_POLL_INTERVAL_MS;
+      if (rowCount === 0 && hasEndedEarly)
+        await pollRequested.wait(signal, MIN_LONG_POLL_INTERVAL_MS);
+    }
+  }
+
+  /** Ends the current delay, and replaces a long poll with a normal request. */
+  pollNow(): void {
+    this.#options.pollRequested.notifyAll();
+    this.#longPoll?.abort();
+  }
+
+  /** Returns `undefined` if a normal request has to follow. */
+  async #tryLongPoll(): Promise<ChangesResponse | undefined> {
+    const { source, retrier, pollRequested, signal } = this.#options;
+    const slot = await tryAcquireSlot(this, originOf(source.baseUrl));
+    if (!slot) {
+      await pollRequested.wait(signal, nextPollDelayMs());
+      return undefined;
+    }
+    const longPoll = new AbortController();
+    this.#longPoll = longPoll;
+    const unlink = onAbort(slot.signal, () => this.pollNow());
+    try {
+      // A proxy may end a long poll with a response of its own, which parses to `undefined`.
+      return parseChangesResponse(await this.#send({ isLongPoll: true, signal: longPoll.signal }));
+    } catch (error) {
+      if (!longPoll.signal.aborted) await retrier.afterLongPoll(error);
+      return undefined;
+    } finally {
+      this.#longPoll = undefined;
+      unlink();
+      slot.abort();
+    }
+  }
+
+  /** Requests the changes that exist now, without waiting for any. */
+  async #poll(): Promise<ChangesResponse> {
+    const { client, retrier } = this.#options;
+    const body = await retry(
+      () => this.#send(),
+      (failedTry) => retrier.afterPoll(failedTry),
+    );
+    return client.parse(body);
+  }
+
+  async #send(longPoll?: Pick<FeedRequest, 'isLongPoll' | 'signal'>): Promise<unknown> {
+    const { client, receiver, buffer, sizer } = this.#options;
+    try {
+      return await client.send({
+        ...receiver.deliveryLimits,
+        ...longPoll,
+        since: this.#scannedSeq ?? buffer.lastSeq,
+        limit: sizer.rows,
+        onRows: (rows) => this.#addRows(rows),
+      });
+    } catch (error) {
+      this.#scannedSeq = undefined;
+      throw error;
+    }
+  }
+
+  #addRows(rows: RawFeedRow[]): void {
+    this.#options.receiver.add(rows);
+    if (rows.length > 0) this.#scannedSeq = undefined;
+  }
+}
