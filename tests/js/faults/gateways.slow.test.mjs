@@ -283,6 +283,27 @@ for (const { requestName, path, times } of [
   });
 }
 
+test('falls back if a gateway throttles every poll for many rows', async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 5 });
+  // This is no failure, but a normal request has to follow.
+  const endLongPoll = faults.status(200, {});
+  couch.faults.add({ when: { path: /longpoll/ }, times: Infinity, action: endLongPoll });
+  const pull = createLocalDb(t, withWasm).replicate.from(url, { live: true });
+  t.after(() => pull.cancel());
+  await waitForEvent(pull, 'paused');
+  const throttling = couch.faults.add({
+    when: ({ query }) => Number(query.limit) > 100,
+    times: Infinity,
+    action: faults.status(503),
+  });
+  await Promise.race([sleep(30_000), pull]);
+
+  database.bulkDocs(makeDocs(1, 1000));
+  await waitForEvent(pull, 'change', (change) => change.docs_written === 6);
+
+  assert.equal(throttling.hits, 5);
+});
+
 for (const endpoint of ['_local', '_revs_diff', '_bulk_docs', '_bulk_get']) {
   test(`retries ${endpoint} if a rate limit makes fetch reject`, async (t) => {
     const { database, url } = await setupServer(t, { docs: 5 });

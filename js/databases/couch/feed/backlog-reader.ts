@@ -3,6 +3,7 @@
 // The first page is small. It delivers the first rows early, and shows how many follow and whether
 // responses can be cut off. From CouchDB, a backlog is then read in pages that are as large as the
 // memory limit allows. If such a large page fails, ordinary ones take over.
+import { hasStatus } from '../../../core/errors.js';
 import { retry, type FailedTry } from '../../../http/retry.js';
 import type { ChangesResponse } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
@@ -10,7 +11,7 @@ import type { FeedOptions } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import type { ChangeBuffer } from './change-buffer.js';
 import type { FeedClient, FeedRequest } from './feed-client.js';
-import type { FeedRetrier } from './feed-retrier.js';
+import { firstTry, type FeedRetrier } from './feed-retrier.js';
 import type { PageSizer } from './page-sizer.js';
 import { RepeatedStart } from './repeated-start.js';
 import type { RowReceiver } from './row-receiver.js';
@@ -22,7 +23,7 @@ type PageRequest = Omit<FeedRequest, 'onRows'>;
 
 interface BacklogReaderOptions extends Pick<
   FeedOptions,
-  'onPosition' | 'targetPageBytes' | 'stats'
+  'onPosition' | 'signal' | 'targetPageBytes' | 'stats'
 > {
   source: Server;
   client: Pick<FeedClient, 'send' | 'parse'>;
@@ -90,7 +91,7 @@ export class BacklogReader {
    * changes that are made in that time.
    */
   async #tryLargePage(page: PageRequest): Promise<void> {
-    const { buffer, retrier } = this.#options;
+    const { source, buffer, retrier, signal } = this.#options;
     const countBefore = buffer.totalCount;
     try {
       const { results, lastSeq, pending } = await this.#fetch(page);
@@ -100,7 +101,9 @@ export class BacklogReader {
       if (isEmpty) buffer.setPendingOnServer(null);
       else if (pending !== null) buffer.setPendingOnServer(pending);
     } catch (error) {
-      await retrier.afterLargePage(error);
+      // Later attempts avoid large pages too, unless the failure has nothing to do with the size.
+      if (!signal.aborted && !hasStatus(error, 401)) source.capabilities.disable('largePages');
+      await retrier.prepareRetry('largePage', firstTry(error));
     } finally {
       this.#repeatedStart?.endResponse();
     }
@@ -118,7 +121,8 @@ export class BacklogReader {
         // A large page would be truncated too.
         this.#firstPage = undefined;
       }
-      return retrier.afterPage({ ...failedTry, tries: failedTry.tries - triesBeforeProgress });
+      const tries = failedTry.tries - triesBeforeProgress;
+      return retrier.prepareRetry('page', { ...failedTry, tries });
     };
     return retry(() => this.#readPage(), prepareRetry);
   }

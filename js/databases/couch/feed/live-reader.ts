@@ -13,7 +13,7 @@ import type { FeedOptions } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import type { ChangeBuffer } from './change-buffer.js';
 import type { FeedClient, FeedRequest } from './feed-client.js';
-import type { FeedRetrier } from './feed-retrier.js';
+import { firstTry, type FeedRetrier } from './feed-retrier.js';
 import type { PageSizer } from './page-sizer.js';
 import type { RowReceiver } from './row-receiver.js';
 
@@ -90,7 +90,7 @@ export class LiveReader {
       // A proxy may end a long poll with a response of its own, which parses to `undefined`.
       return parseChangesResponse(await this.#send({ isLongPoll: true, signal: longPoll.signal }));
     } catch (error) {
-      if (!longPoll.signal.aborted) await retrier.afterLongPoll(error);
+      if (!longPoll.signal.aborted) await retrier.prepareRetry('longPoll', firstTry(error));
       return undefined;
     } finally {
       this.#longPoll = undefined;
@@ -104,7 +104,7 @@ export class LiveReader {
     const { client, retrier } = this.#options;
     const body = await retry(
       () => this.#send(),
-      (failedTry) => retrier.afterPoll(failedTry),
+      (failedTry) => retrier.prepareRetry('poll', failedTry),
     );
     return client.parse(body);
   }

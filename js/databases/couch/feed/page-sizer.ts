@@ -1,5 +1,5 @@
 // Chooses the number of rows to request from a server's changes feed. Pages grow while requests
-// succeed. After repeated failures, they fall back to the request that PouchDB sends.
+// succeed. `failure-rule.ts` decides when they get smaller.
 import { builtinReadSize } from '../../../core/options.js';
 import type { PageParams } from '../../../protocol/changes.js';
 import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../../common/changes-reader.js';
