@@ -6,28 +6,100 @@ use std::time::Duration;
 /// work with PouchDB can handle this many documents at once.
 pub(crate) const BUILTIN_BATCH_SIZE: usize = 100;
 
-/// What the items of a job are.
+/// Parallel POSTs. Two keep the uplink and the downlink busy, while two wait for the server. More
+/// would risk a lockout: CouchDB 3.5 locks an account after five failed logins.
+pub(crate) const DEFAULT_CONCURRENCY: u32 = 4;
+
+/// Settings that are fixed for the lifetime of a job.
+#[derive(Clone, Copy, Debug)]
+pub struct JobConfig {
+    /// What the items are.
+    pub kind: Kind,
+    /// How long an ordinary request may go without receiving data.
+    pub stall_timeout: Duration,
+    /// The shortest round trip of the host's own requests, or zero if it has sent none.
+    pub round_trip: Duration,
+}
+
+impl JobConfig {
+    /// Returns the plugin's defaults.
+    pub fn new(kind: Kind) -> Self {
+        Self {
+            kind,
+            stall_timeout: Duration::from_secs(20),
+            round_trip: Duration::ZERO,
+        }
+    }
+}
+
+/// What the items of a job are, with the settings that only apply to such items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Documents whose revisions are compared with `_revs_diff`.
     Diff,
     /// Revisions to download, with their attachments.
-    Read,
+    Read(ReadSettings),
     /// Single attachments to download.
-    Attachment,
+    Attachment(DownloadLimits),
     /// Documents to upload. There is one request at a time, in the order of the items.
-    Write,
-    /// Small requests that the host has composed, such as the lookup of a few revisions.
+    Write(Priority),
+    /// Small requests whose bodies the host has composed. The first failure ends the job.
+    ///
+    /// They pass through the planner because a rate limit counts them too: they wait for its pause,
+    /// and if one of them is throttled, the other jobs slow down.
     Check,
 }
 
-/// Settings that are fixed for the lifetime of a job.
-#[derive(Clone, Debug)]
-pub struct JobConfig {
-    /// What the items are.
-    pub kind: Kind,
+impl Kind {
+    /// Returns the job's share of the link.
+    pub fn priority(&self) -> Priority {
+        match self {
+            Self::Read(ReadSettings { limits, .. }) | Self::Attachment(limits) => limits.priority,
+            Self::Write(priority) => *priority,
+            Self::Diff | Self::Check => Priority::Normal,
+        }
+    }
+
+    /// Returns `None` unless the items travel in responses.
+    pub fn download_limits(&self) -> Option<&DownloadLimits> {
+        match self {
+            Self::Read(ReadSettings { limits, .. }) | Self::Attachment(limits) => Some(limits),
+            Self::Diff | Self::Write(_) | Self::Check => None,
+        }
+    }
+
+    /// Returns `None` unless the items are revisions to download.
+    pub fn read_settings(&self) -> Option<&ReadSettings> {
+        match self {
+            Self::Read(settings) => Some(settings),
+            Self::Diff | Self::Attachment(_) | Self::Write(_) | Self::Check => None,
+        }
+    }
+
+    /// Returns the number of failed requests in a row that ends the job, whatever their errors.
+    pub(crate) fn max_failures(&self) -> Option<u32> {
+        match self {
+            Self::Read(settings) => settings.max_failures,
+            Self::Check => Some(1),
+            Self::Diff | Self::Attachment(_) | Self::Write(_) => None,
+        }
+    }
+}
+
+/// How a job shares the link with the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    /// Earlier jobs get the link's spare capacity first.
+    Normal,
     /// The items are large files, which leave the link and some connections to the other jobs.
-    pub is_low_priority: bool,
+    Low,
+}
+
+/// What the downloads of a job may use. The default is that of the plugin in a browser.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DownloadLimits {
+    /// The job's share of the link.
+    pub priority: Priority,
     /// The app's limit on the downloads in flight, if it has set one.
     pub concurrency: Option<u32>,
     /// How many connections the platform opens to one server. It queues further requests.
@@ -35,10 +107,24 @@ pub struct JobConfig {
     /// Limits the downloads that are in flight, waiting for delivery or being written. It is only
     /// exceeded for the next item to deliver.
     pub max_buffer_bytes: u64,
-    /// How long an ordinary request may go without receiving data.
-    pub stall_timeout: Duration,
-    /// The shortest round trip of the host's own requests, or zero if it has sent none.
-    pub round_trip: Duration,
+}
+
+impl Default for DownloadLimits {
+    fn default() -> Self {
+        Self {
+            priority: Priority::Normal,
+            concurrency: None,
+            connections: 6,
+            max_buffer_bytes: 16 * 1024 * 1024,
+        }
+    }
+}
+
+/// How revisions may be downloaded. The default is that for CouchDB and a browser.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadSettings {
+    /// They cover documents and attachments together.
+    pub limits: DownloadLimits,
     /// The size of an average document with its attachments, if the server has reported it.
     pub reported_doc_bytes: Option<u64>,
     /// Only CouchDB is known to accept `r=1`.
@@ -53,17 +139,10 @@ pub struct JobConfig {
     pub max_failures: Option<u32>,
 }
 
-impl JobConfig {
-    /// Returns the plugin's defaults, for CouchDB and a browser.
-    pub fn new(kind: Kind) -> Self {
+impl Default for ReadSettings {
+    fn default() -> Self {
         Self {
-            kind,
-            is_low_priority: false,
-            concurrency: None,
-            connections: 6,
-            max_buffer_bytes: 16 * 1024 * 1024,
-            stall_timeout: Duration::from_secs(20),
-            round_trip: Duration::ZERO,
+            limits: DownloadLimits::default(),
             reported_doc_bytes: None,
             is_couchdb: true,
             allows_multipart: true,

@@ -16,14 +16,14 @@
 //! # Example
 //!
 //! ```
-//! use pouchdb_fast_sync::config::{JobConfig, Kind};
+//! use pouchdb_fast_sync::config::{JobConfig, Kind, ReadSettings};
 //! use pouchdb_fast_sync::planner::{Command, Event, Planner};
 //! use pouchdb_fast_sync::request::{Method, Outcome};
 //! use pouchdb_fast_sync::time::Timestamp;
 //!
 //! let now = Timestamp::from_millis(0);
 //! let mut planner = Planner::new(1);
-//! let job = planner.open(JobConfig::new(Kind::Read));
+//! let job = planner.open(JobConfig::new(Kind::Read(ReadSettings::default())));
 //! planner.handle(job, Event::Enqueued(vec![0; 2]), now);
 //! planner.handle(job, Event::Awaited { max_items: 2, waits_for_all: true }, now);
 //!

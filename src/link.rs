@@ -10,8 +10,6 @@ mod read_size;
 mod throttle;
 mod upload_size;
 
-use std::time::Duration;
-
 use self::bandwidth::BandwidthEstimator;
 use self::congestion::Congestion;
 pub(crate) use self::failed_items::MAX_FAILED_ITEMS;
@@ -21,10 +19,8 @@ use self::read_size::ReadSizer;
 use self::throttle::Throttle;
 pub(crate) use self::upload_size::{UploadSample, UploadSizer};
 use crate::config::Kind;
+use crate::retry_policy::FAILURE_MEMORY;
 use crate::time::Timestamp;
-
-/// Failures stop limiting requests once there has been none for this long.
-const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 
 /// The parts of the model. Each keeps its state private.
 #[derive(Debug, Default)]
@@ -82,20 +78,36 @@ impl Link {
         }
     }
 
-    pub(crate) fn congestion(&mut self, kind: Kind) -> &mut Congestion {
+    pub(crate) fn congestion(&self, kind: &Kind) -> &Congestion {
+        match kind {
+            Kind::Diff | Kind::Check => &self.diffs,
+            Kind::Read(_) | Kind::Attachment(_) => &self.downloads,
+            Kind::Write(_) => &self.writes,
+        }
+    }
+
+    pub(crate) fn congestion_mut(&mut self, kind: &Kind) -> &mut Congestion {
         match kind {
             Kind::Diff | Kind::Check => &mut self.diffs,
-            Kind::Read | Kind::Attachment => &mut self.downloads,
-            Kind::Write => &mut self.writes,
+            Kind::Read(_) | Kind::Attachment(_) => &mut self.downloads,
+            Kind::Write(_) => &mut self.writes,
         }
     }
 
     /// Returns `None` unless the planner sizes the request bodies of this kind.
-    pub(crate) fn upload_size(&mut self, kind: Kind) -> Option<&mut UploadSizer> {
+    pub(crate) fn upload_size(&self, kind: &Kind) -> Option<&UploadSizer> {
+        match kind {
+            Kind::Diff => Some(&self.diff_size),
+            Kind::Write(_) => Some(&self.write_size),
+            Kind::Read(_) | Kind::Attachment(_) | Kind::Check => None,
+        }
+    }
+
+    pub(crate) fn upload_size_mut(&mut self, kind: &Kind) -> Option<&mut UploadSizer> {
         match kind {
             Kind::Diff => Some(&mut self.diff_size),
-            Kind::Write => Some(&mut self.write_size),
-            Kind::Read | Kind::Attachment | Kind::Check => None,
+            Kind::Write(_) => Some(&mut self.write_size),
+            Kind::Read(_) | Kind::Attachment(_) | Kind::Check => None,
         }
     }
 }

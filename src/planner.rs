@@ -3,7 +3,7 @@
 //! There is one planner for each remote database. Its work comes in *jobs*. A job is a queue with
 //! its own order, buffer and retries, so one job can pass another. All jobs share the model of the
 //! link, and earlier jobs get its spare capacity first. A job with
-//! [low priority](JobConfig::is_low_priority) never makes another one wait.
+//! [low priority](crate::config::Priority::Low) never makes another one wait.
 //!
 //! The planner is a sans-I/O state machine. After each call of [`Planner::handle`], and at the time
 //! that [`Planner::poll_timeout`] returns, call [`Planner::poll`] until it returns `None`. See the
@@ -13,88 +13,21 @@ mod attachments;
 mod in_flight;
 mod jitter;
 mod job;
+mod load;
+mod messages;
 mod queue;
 
 use self::jitter::Jitter;
-use self::job::{Job, Load};
+use self::job::Job;
+use self::load::Load;
+pub use self::messages::{Command, Event};
 use crate::config::JobConfig;
-use crate::error::{Failure, Health};
 use crate::link::Link;
-use crate::request::{ItemIndex, Method, Outcome, Request, RequestId};
 use crate::time::Timestamp;
 
 /// Identifies a job among those of one planner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JobId(pub(crate) u32);
-
-/// What the host reports about a job. Events about an ended request or a closed job are ignored.
-#[derive(Clone, Debug)]
-pub enum Event {
-    /// These items get the next [indices](ItemIndex).
-    ///
-    /// Each number is the bytes that an item adds to a request or a response. An upload counts its
-    /// attachments as base64, and a revision to download counts as zero.
-    Enqueued(Vec<u64>),
-    /// The host has released the previous delivery, and waits for the next one.
-    Awaited {
-        /// The most items to deliver.
-        max_items: u32,
-        /// Wait for that many items, or for half of the buffer. Otherwise, or if one of them has
-        /// failed, items are delivered as soon as they are worth a write.
-        waits_for_all: bool,
-    },
-    /// A part of a download has arrived.
-    Progress {
-        /// The download.
-        request: RequestId,
-        /// The size of the part.
-        bytes: u64,
-    },
-    /// Some items have an outcome. It stays valid if the request fails later.
-    Results {
-        /// The request that holds the items.
-        request: RequestId,
-        /// In any order.
-        outcomes: Vec<(ItemIndex, Outcome)>,
-        /// For documents with stubs, the size of this part of the response.
-        bytes: u64,
-    },
-    /// A request has ended. It counts as failed if an item has no outcome.
-    Ended {
-        /// That request.
-        request: RequestId,
-        /// `None` after a success.
-        failure: Option<Failure>,
-    },
-    /// The answer to [`Command::Probe`].
-    Probed(Health),
-}
-
-/// What the host has to do for a job.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Command {
-    /// Send this request, and report when it has [ended](Event::Ended).
-    Send(Request),
-    /// Stop reading this response, report its complete results, and fail the request. That does not
-    /// count as a failure.
-    CutOff(RequestId),
-    /// Send a small request without items, which tells an outage from a problem with the items.
-    Probe,
-    /// Log that this method is avoided for a while.
-    Disable(Method),
-    /// This item keeps failing on its own. It will be delivered, and its latest error applies.
-    FailItem(ItemIndex),
-    /// The answer to [`Event::Awaited`]: the next items need no further request.
-    Deliver {
-        /// At least 1.
-        count: u32,
-    },
-    /// The other answer to [`Event::Awaited`]: the job has failed, and should be closed.
-    Fail {
-        /// The item whose latest error has ended the job.
-        cause: ItemIndex,
-    },
-}
 
 /// Plans the requests to one remote database.
 ///

@@ -34,6 +34,9 @@ const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// If the server asks for a longer delay, the job fails, so that the app is informed.
 pub(crate) const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
+/// Failures stop limiting requests once there has been none for this long.
+pub(crate) const FAILURE_MEMORY: Duration = Duration::from_secs(30);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     /// Decide again with the result of a probe.

@@ -51,13 +51,14 @@ impl Engine {
     }
 
     /// Starts a job, and returns its ID. The garbage collector cannot see through WebAssembly, so
-    /// `host` stays alive until the job is closed.
+    /// `host` stays alive until the job is closed. Throws if the kind is unknown.
     pub fn open(
         &self,
-        #[wasm_bindgen(unchecked_param_type = "JobSettings")] settings: &JobSettings,
+        #[wasm_bindgen(unchecked_param_type = "JobSettings & JobKind")] settings: &JobSettings,
         #[wasm_bindgen(unchecked_param_type = "JobHost")] host: JobHost,
-    ) -> u32 {
-        self.driver.open(convert::config_from_js(settings), host).0
+    ) -> Result<u32, JsError> {
+        let config = convert::config_from_js(settings)?;
+        Ok(self.driver.open(config, host).0)
     }
 
     /// Ends a job. The host must abort its requests in flight.
@@ -98,7 +99,7 @@ impl Engine {
     }
 
     /// Reports the outcomes of some items of a request: the indexes of those that are `done`, and
-    /// the results of the `others`.
+    /// the results of the `others`. Throws if an outcome is unknown, and then reports none.
     #[wasm_bindgen(js_name = reportResults)]
     pub fn report_results(
         &self,
@@ -107,15 +108,18 @@ impl Engine {
         done: &[u32],
         #[wasm_bindgen(unchecked_param_type = "ItemResult[]")] others: &Array,
         bytes: u32,
-    ) {
-        let done = done.iter().map(|&index| (index, Outcome::Done));
-        let others = others.iter().map(convert::result_from_js);
+    ) -> Result<(), JsError> {
+        let mut outcomes: Vec<_> = done.iter().map(|&index| (index, Outcome::Done)).collect();
+        for result in others.iter() {
+            outcomes.push(convert::result_from_js(result)?);
+        }
         let event = Event::Results {
             request: RequestId(request),
-            outcomes: done.chain(others).collect(),
+            outcomes,
             bytes: bytes.into(),
         };
         self.driver.handle(JobId(job), event);
+        Ok(())
     }
 
     /// Parses a `multipart/mixed` response of `_bulk_get`. Rejects with what `host` has thrown, or

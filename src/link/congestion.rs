@@ -56,7 +56,11 @@ impl Congestion {
         self.consecutive_failures
     }
 
-    pub(crate) fn failed_items(&mut self) -> &mut FailedItems {
+    pub(crate) fn failed_items(&self) -> &FailedItems {
+        &self.failed_items
+    }
+
+    pub(crate) fn failed_items_mut(&mut self) -> &mut FailedItems {
         &mut self.failed_items
     }
 

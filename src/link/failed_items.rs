@@ -1,7 +1,7 @@
 //! Counts the items that have failed on their own since the last success. The count belongs to the
 //! link, because the host opens a new job for every few large documents.
 
-use super::FAILURE_MEMORY;
+use crate::retry_policy::FAILURE_MEMORY;
 use crate::time::Timestamp;
 
 /// If more items than this fail in a row, the cause is probably not in the items.

@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
-use super::FAILURE_MEMORY;
 use super::latency::target_duration_for;
 use crate::config::BUILTIN_BATCH_SIZE;
+use crate::retry_policy::FAILURE_MEMORY;
 use crate::time::Timestamp;
 
 /// The size until the rate is known. A slow uplink completes it before the timeout.

@@ -4,8 +4,9 @@
 //! the data uncompressed and in base64, and it uses few connections. A slow response does not show
 //! whether the link or each connection is limited, so `_bulk_get` has to win in both cases.
 
-use super::job::DEFAULT_CONCURRENCY;
-use crate::config::JobConfig;
+use std::time::Duration;
+
+use crate::config::{DEFAULT_CONCURRENCY, DownloadLimits, JobConfig, Kind};
 use crate::link::Link;
 use crate::request::{Method, Stubs};
 use crate::time::Timestamp;
@@ -39,17 +40,20 @@ pub(super) fn choose_method(
     link: &Link,
     now: Timestamp,
 ) -> Method {
-    let Some(fallback) = preferred.fallback() else {
-        return preferred;
+    let (Kind::Read(settings), Some(fallback)) = (&config.kind, preferred.fallback()) else {
+        return Method::Attachment;
     };
     let is_available = stubs.allows_bulk
         && link.features.is_available(Method::ReadLatest, now)
         && link.features.is_available(preferred, now);
     let response_bytes = match preferred {
-        Method::MultipartAttachments => multipart_bytes(stubs).filter(|_| config.allows_multipart),
+        Method::MultipartAttachments => {
+            multipart_bytes(stubs).filter(|_| settings.allows_multipart)
+        }
         _ => inline_bytes(stubs),
     };
-    if is_available && response_bytes.is_some_and(|bytes| beats_gets(bytes, stubs, config, link)) {
+    let pays_off = |bytes| beats_gets(bytes, stubs, &settings.limits, config.round_trip, link);
+    if is_available && response_bytes.is_some_and(pays_off) {
         preferred
     } else {
         choose_method(fallback, stubs, config, link, now)
@@ -81,18 +85,24 @@ fn stored_bytes(stubs: &Stubs) -> f64 {
     data_bytes(stubs) as f64 - stubs.compressible_bytes as f64 * COMPRESSION_SAVING
 }
 
-fn beats_gets(bulk_bytes: f64, stubs: &Stubs, config: &JobConfig, link: &Link) -> bool {
+fn beats_gets(
+    bulk_bytes: f64,
+    stubs: &Stubs,
+    limits: &DownloadLimits,
+    round_trip: Duration,
+    link: &Link,
+) -> bool {
     let Some(bytes_per_ms) = link.bandwidth.connection_bytes_per_ms() else {
         return true;
     };
     let get_count = stubs.sizes.len() as f64;
     let get_bytes = stored_bytes(stubs) + get_count * GET_HEADER_BYTES;
-    let get_connections = f64::from(config.concurrency.unwrap_or(config.connections));
-    let bulk_connections = f64::from(config.concurrency.unwrap_or(DEFAULT_CONCURRENCY));
+    let get_connections = f64::from(limits.concurrency.unwrap_or(limits.connections));
+    let bulk_connections = f64::from(limits.concurrency.unwrap_or(DEFAULT_CONCURRENCY));
 
     let extra_on_shared_link = bulk_bytes - get_bytes;
     let extra_per_connection = bulk_bytes / bulk_connections - get_bytes / get_connections;
     let extra_ms = extra_on_shared_link.max(extra_per_connection) / bytes_per_ms;
-    let ms_per_get = GET_PROCESSING_MS + config.round_trip.as_millis() as f64 / get_connections;
+    let ms_per_get = GET_PROCESSING_MS + round_trip.as_millis() as f64 / get_connections;
     extra_ms <= get_count * ms_per_get
 }

@@ -1,29 +1,33 @@
 //! One job: a queue of items, their requests in flight, and their retries.
+//!
+//! This module passes each event to the part that processes it. `downloads` and `uploads` choose
+//! the next request, `responses` and `recovery` process its result, and `delivery` ends an item.
 
-// Methods of `Job`, grouped by topic.
 mod delivery;
 mod downloads;
+mod fallback;
+mod reads;
 mod recovery;
 mod responses;
+mod state;
 mod uploads;
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
-use self::delivery::Waiter;
+use self::delivery::Delivery;
+use self::downloads::DownloadSelector;
 use self::recovery::Recovery;
+use self::responses::ResponseHandler;
+use self::state::{Batch, JobState};
 use super::in_flight::InFlight;
 use super::jitter::Jitter;
-use super::queue::{Key, Queue, State};
-use super::{Command, Event};
-use crate::config::{BUILTIN_BATCH_SIZE, JobConfig, Kind};
+use super::load::Load;
+use super::messages::{Command, Event};
+use super::queue::{Entry, State};
+use crate::config::{BUILTIN_BATCH_SIZE, JobConfig, Kind, Priority};
 use crate::link::Link;
 use crate::request::{Method, Request, RequestId};
 use crate::time::Timestamp;
-
-/// Parallel POSTs. Two keep the uplink and the downlink busy, while two wait for the server. More
-/// would risk a lockout: CouchDB 3.5 locks an account after five failed logins.
-pub(super) const DEFAULT_CONCURRENCY: u32 = 4;
 
 /// The slowest transfer (64 kbit/s) that timeouts allow for if progress cannot be observed.
 const MIN_BYTES_PER_MS: u64 = 8;
@@ -31,106 +35,73 @@ const MIN_BYTES_PER_MS: u64 = 8;
 /// Extends the timeout of single items after one has timed out. It may be a very large document.
 const EXTENDED_TIMEOUT_FACTOR: u32 = 8;
 
-/// What the jobs with normal priority have in flight.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Load {
-    diff_count: usize,
-    download_count: usize,
-    has_uploads: bool,
-    /// The bytes that have yet to pass the downlink.
-    download_bytes: u64,
-}
-
-/// The entries for one request.
-struct Batch {
-    method: Method,
-    /// At least one.
-    keys: Vec<Key>,
-    /// See [`InFlight::known_bytes`].
-    bytes: u64,
-}
-
 #[derive(Debug)]
 pub(super) struct Job {
-    config: JobConfig,
-    queue: Queue,
-    in_flight: Vec<InFlight>,
-    request_count: u32,
-    /// Commands that events have caused. They precede the next request.
-    commands: VecDeque<Command>,
-    waiter: Option<Waiter>,
-    /// The size of the latest delivery, until the host asks for the next one.
-    delivered_bytes: u64,
+    state: JobState,
+    delivery: Delivery,
     recovery: Recovery,
 }
 
 impl Job {
     pub(super) fn new(config: JobConfig, jitter: Jitter) -> Self {
         Self {
-            config,
-            queue: Queue::default(),
-            in_flight: Vec::new(),
-            request_count: 0,
-            commands: VecDeque::new(),
-            waiter: None,
-            delivered_bytes: 0,
+            state: JobState::new(config),
+            delivery: Delivery::default(),
             recovery: Recovery::new(jitter),
         }
     }
 
     pub(super) fn handle(&mut self, event: Event, link: &mut Link, now: Timestamp) {
+        let mut responses = ResponseHandler {
+            job: &mut self.state,
+            recovery: &mut self.recovery,
+            link,
+            now,
+        };
         match event {
-            Event::Enqueued(sizes) => {
-                link.forget_old_failures(now);
-                link.congestion(self.config.kind)
-                    .failed_items()
-                    .on_enqueued(now);
-                self.enqueue(sizes);
-            }
+            Event::Enqueued(sizes) => self.enqueue(sizes, link, now),
             Event::Awaited {
                 max_items,
                 waits_for_all,
-            } => {
-                self.delivered_bytes = 0;
-                self.waiter = Some(Waiter::new(max_items, waits_for_all));
-            }
-            Event::Progress { request, bytes } => self.handle_progress(request, bytes, link, now),
+            } => self.delivery.await_next(max_items, waits_for_all),
+            Event::Progress { request, bytes } => responses.handle_progress(request, bytes),
             Event::Results {
                 request,
                 outcomes,
                 bytes,
-            } => self.handle_results(request, outcomes, bytes, link, now),
-            Event::Ended { request, failure } => self.handle_end(request, failure, link, now),
-            Event::Probed(health) => self.handle_probe(health, link, now),
+            } => responses.handle_results(request, outcomes, bytes),
+            Event::Ended { request, failure } => responses.handle_end(request, failure),
+            Event::Probed(health) => self
+                .recovery
+                .handle_probe(&mut self.state, health, link, now),
         }
     }
 
     pub(super) fn poll(&mut self, link: &mut Link, load: Load, now: Timestamp) -> Option<Command> {
-        if let Some(command) = self.commands.pop_front() {
+        if let Some(command) = self.state.commands.pop_front() {
             return Some(command);
         }
         let is_paused = self.recovery.is_paused(now) || link.throttle.blocked_until(now).is_some();
-        let batch = match self.config.kind {
-            _ if is_paused => None,
-            Kind::Read | Kind::Attachment => self.next_download(link, load, now),
-            Kind::Diff | Kind::Write | Kind::Check => self.next_upload(link, load, now),
-        };
-        match batch {
-            Some(batch) => Some(Command::Send(self.start_request(batch, link, now))),
-            None => self.poll_delivery(is_paused, now),
+        if !is_paused {
+            if let Some(batch) = self.next_batch(link, load, now) {
+                return Some(Command::Send(self.start_request(batch, link, now)));
+            }
         }
+        let fatal_item = self.recovery.fatal_item();
+        self.delivery
+            .poll(&mut self.state, fatal_item, is_paused, now)
     }
 
     /// Returns the next time after `now` at which [`Self::poll`] may have a command.
     pub(super) fn timeout(&self, link: &Link, now: Timestamp) -> Option<Timestamp> {
-        if self.queue.item_count() == 0 {
+        if self.state.queue.item_count() == 0 {
             return None;
         }
         let deadlines = [
             self.recovery.retry_at(),
             link.throttle.blocked_until(now),
-            self.staggered_until(link),
-            self.waiter.and_then(Waiter::deadline),
+            reads::staggered_until(&self.state, link),
+            self.delivery.deadline(),
         ];
         deadlines
             .into_iter()
@@ -140,77 +111,108 @@ impl Job {
     }
 
     pub(super) fn add_load(&self, load: &mut Load, link: &Link) {
-        if self.config.is_low_priority {
+        let kind = &self.state.config.kind;
+        if kind.priority() == Priority::Low {
             return;
         }
-        if self.config.kind == Kind::Write && self.recovery.fatal_item().is_none() {
+        if matches!(kind, Kind::Write(_)) && self.recovery.fatal_item().is_none() {
             load.has_uploads |= self
+                .state
                 .queue
                 .iter()
                 .any(|entry| entry.state != State::Finished);
         }
-        for request in &self.in_flight {
+        for request in &self.state.in_flight {
             if request.method() == Method::Diff {
                 load.diff_count += 1;
             } else if request.method().is_download() {
                 load.download_count += 1;
-                load.download_bytes += request.outstanding_bytes(self.bytes_per_doc(link));
+                load.download_bytes += request.outstanding_bytes(reads::bytes_per_doc(kind, link));
             }
         }
     }
 
     pub(super) fn is_receiving(&self) -> bool {
-        self.in_flight.iter().any(InFlight::is_receiving)
+        self.state.in_flight.iter().any(InFlight::is_receiving)
     }
 
-    fn enqueue(&mut self, sizes: Vec<u64>) {
-        let method = match self.config.kind {
+    fn enqueue(&mut self, sizes: Vec<u64>, link: &mut Link, now: Timestamp) {
+        let kind = &self.state.config.kind;
+        link.forget_old_failures(now);
+        link.congestion_mut(kind)
+            .failed_items_mut()
+            .on_enqueued(now);
+        let method = match kind {
             Kind::Diff => Method::Diff,
-            Kind::Read if self.config.is_couchdb => Method::ReadOneReplica,
-            Kind::Read => Method::ReadLatest,
-            Kind::Attachment => Method::Attachment,
-            Kind::Write => Method::Write,
+            Kind::Read(settings) if settings.is_couchdb => Method::ReadOneReplica,
+            Kind::Read(_) => Method::ReadLatest,
+            Kind::Attachment(_) => Method::Attachment,
+            Kind::Write(_) => Method::Write,
             Kind::Check => Method::Check,
         };
-        if self.queue.item_count() == 0 {
+        if self.state.queue.item_count() == 0 {
             self.recovery.reset_counts();
         }
         for size in sizes {
-            self.queue.enqueue(method, size);
+            self.state.queue.enqueue(method, size);
         }
     }
 
+    /// Returns the entries for the next request, if one may be sent now.
+    fn next_batch(&mut self, link: &mut Link, load: Load, now: Timestamp) -> Option<Batch> {
+        fallback::replace_disabled_methods(&mut self.state, link, now);
+        let job = &self.state;
+        if let Some(limits) = job.config.kind.download_limits() {
+            let delivered_bytes = self.delivery.delivered_bytes();
+            let selector = DownloadSelector {
+                job,
+                limits,
+                link,
+                delivered_bytes,
+            };
+            return selector.select(load, now);
+        }
+        let first = job.queue.waiting().next()?;
+        if !uploads::has_free_slot(job, link, load) {
+            return None;
+        }
+        if let Some(sizer) = link.upload_size_mut(&job.config.kind) {
+            sizer.refresh(job.config.round_trip, now);
+        }
+        Some(uploads::select(job, first, link))
+    }
+
     fn start_request(&mut self, batch: Batch, link: &mut Link, now: Timestamp) -> Request {
+        let kind = &self.state.config.kind;
+        let is_couchdb = kind
+            .read_settings()
+            .is_some_and(|settings| settings.is_couchdb);
         // An attachment that one replica lacks gets a GET, which waits for a quorum.
-        let has_one_replica =
-            self.config.is_couchdb && link.features.is_available(Method::ReadOneReplica, now);
+        let has_one_replica = is_couchdb && link.features.is_available(Method::ReadOneReplica, now);
         let request = Request {
-            id: RequestId(self.request_count),
+            id: RequestId(self.state.request_count),
             method: batch.method,
             items: batch.keys.iter().map(|key| key.item).collect(),
             attachment: batch.keys[0].attachment,
             single_replica: batch.method == Method::ReadOneReplica
                 || (batch.method.is_bulk_attachments() && has_one_replica),
             timeout: self.timeout_for(&batch, link),
-            max_response_bytes: self.max_response_bytes(&batch, link),
+            max_response_bytes: reads::max_response_bytes(kind, &batch, link),
         };
-        self.request_count += 1;
+        self.state.request_count += 1;
         link.throttle.on_sent(now);
         for &key in &batch.keys {
-            self.queue.set_state(key, State::InFlight);
+            self.state.queue.set_state(key, State::InFlight);
         }
-        self.in_flight
+        self.state
+            .in_flight
             .push(InFlight::new(request.clone(), batch.keys, batch.bytes, now));
         request
     }
 
     /// Several items are split after a timeout. A single one cannot be, so it gets more time.
-    fn timeout_for(&self, batch: &Batch, link: &mut Link) -> Duration {
-        let JobConfig {
-            kind,
-            stall_timeout,
-            ..
-        } = self.config;
+    fn timeout_for(&self, batch: &Batch, link: &Link) -> Duration {
+        let stall_timeout = self.state.config.stall_timeout;
         let slowest_transfer =
             stall_timeout + Duration::from_millis(batch.bytes / MIN_BYTES_PER_MS);
         if batch.keys.len() > 1 || batch.method.is_bulk_attachments() {
@@ -223,15 +225,18 @@ impl Job {
                 stall_timeout
             };
         }
-        let failures = self.queue[batch.keys[0]].failures;
-        let has_shown_progress = self.queue[batch.keys[0]].kept_bytes > 0;
+        let Entry {
+            failures,
+            kept_bytes,
+            ..
+        } = self.state.queue[batch.keys[0]];
+        let has_shown_progress = kept_bytes > 0;
+        let congestion = link.congestion(&self.state.config.kind);
         match batch.method {
             // Only a `fetch` that buffers responses hides the progress of a download.
             Method::Attachment if failures == 0 || has_shown_progress => stall_timeout,
             Method::Attachment | Method::Check => slowest_transfer,
-            _ if link.congestion(kind).has_item_timed_out() => {
-                slowest_transfer * EXTENDED_TIMEOUT_FACTOR
-            }
+            _ if congestion.has_item_timed_out() => slowest_transfer * EXTENDED_TIMEOUT_FACTOR,
             _ => slowest_transfer * 2_u32.saturating_pow(failures).min(EXTENDED_TIMEOUT_FACTOR),
         }
     }

@@ -2,6 +2,8 @@
 //! outputs are written with serde, in the shapes of `types.d.ts`. Its deserializer would add the
 //! formatting of floats to the engine.
 //!
+//! A name that the declarations do not list is an error.
+//!
 //! Document bodies are never converted. Another JSON implementation could change large integers,
 //! lone surrogates or the order of keys.
 
@@ -10,29 +12,32 @@ use std::time::Duration;
 use serde::Serialize;
 use wasm_bindgen::prelude::*;
 
-use super::host::{HostFailure, HostStubs, ItemResult, JobSettings};
+use super::host::{self, HostFailure, HostStubs, ItemResult, JobSettings};
 use super::http::bulk_get_path;
-use crate::config::{JobConfig, Kind};
+use crate::config::{DownloadLimits, JobConfig, Kind, Priority, ReadSettings};
 use crate::error::{ErrorClass, Failure, Health};
 use crate::multipart::AttachmentHeaders;
 use crate::request::{ItemIndex, Method, Outcome, Request, Stubs};
 
-pub(super) fn config_from_js(settings: &JobSettings) -> JobConfig {
+pub(super) fn config_from_js(settings: &JobSettings) -> Result<JobConfig, JsError> {
     let kind = match settings.kind().as_str() {
         "diff" => Kind::Diff,
-        "read" => Kind::Read,
-        "attachment" => Kind::Attachment,
-        "write" => Kind::Write,
-        _ => Kind::Check,
+        "read" => Kind::Read(read_settings_from_js(settings.unchecked_ref())),
+        "attachment" => Kind::Attachment(limits_from_js(settings.unchecked_ref())),
+        "write" => Kind::Write(priority_from_js(settings.unchecked_ref())),
+        "check" => Kind::Check,
+        name => return Err(unknown_name("kind of job", name)),
     };
-    JobConfig {
+    Ok(JobConfig {
         kind,
-        is_low_priority: settings.is_low_priority(),
-        concurrency: settings.concurrency(),
-        connections: settings.connections(),
-        max_buffer_bytes: settings.max_buffer_bytes() as u64,
         stall_timeout: to_duration(settings.stall_timeout_ms()),
         round_trip: to_duration(settings.round_trip_ms()),
+    })
+}
+
+fn read_settings_from_js(settings: &host::ReadSettings) -> ReadSettings {
+    ReadSettings {
+        limits: limits_from_js(settings.unchecked_ref()),
         reported_doc_bytes: settings.reported_doc_bytes().map(to_bytes),
         is_couchdb: settings.is_couchdb(),
         allows_multipart: settings.allows_multipart(),
@@ -42,10 +47,27 @@ pub(super) fn config_from_js(settings: &JobSettings) -> JobConfig {
     }
 }
 
+fn limits_from_js(limits: &host::DownloadLimits) -> DownloadLimits {
+    DownloadLimits {
+        priority: priority_from_js(limits.unchecked_ref()),
+        concurrency: limits.concurrency(),
+        connections: limits.connections(),
+        max_buffer_bytes: limits.max_buffer_bytes() as u64,
+    }
+}
+
+fn priority_from_js(priority: &host::JobPriority) -> Priority {
+    if priority.is_low_priority() {
+        Priority::Low
+    } else {
+        Priority::Normal
+    }
+}
+
 /// Reads a `HostFailure | undefined`.
-pub(super) fn failure_from_js(failure: JsValue) -> Option<Failure> {
+pub(super) fn failure_from_js(failure: JsValue) -> Result<Option<Failure>, JsError> {
     if failure.is_undefined() {
-        return None;
+        return Ok(None);
     }
     let failure: HostFailure = failure.unchecked_into();
     let class = match failure.error_class().as_str() {
@@ -59,22 +81,25 @@ pub(super) fn failure_from_js(failure: JsValue) -> Option<Failure> {
         "rejected" => ErrorClass::Rejected,
         "unsupported" => ErrorClass::Unsupported,
         "permanent" => ErrorClass::Permanent,
-        _ => ErrorClass::InvalidResponse,
+        // An `unknown` error has neither a status nor a code, and may be temporary.
+        "invalidResponse" | "unknown" => ErrorClass::InvalidResponse,
+        name => return Err(unknown_name("class of error", name)),
     };
-    Some(Failure {
+    Ok(Some(Failure {
         class,
         status: failure.status(),
         retry_after: failure.retry_after_ms().map(to_duration),
         is_from_app: failure.is_from_app(),
         kept_bytes: to_bytes(failure.kept_bytes()),
-    })
+    }))
 }
 
-pub(super) fn health_from_js(health: &JsValue) -> Health {
-    match health.as_string().as_deref() {
-        Some("responding") => Health::Responding,
-        Some("refusing") => Health::Refusing,
-        _ => Health::Down,
+pub(super) fn health_from_js(health: &JsValue) -> Result<Health, JsError> {
+    match health.as_string().unwrap_or_default().as_str() {
+        "responding" => Ok(Health::Responding),
+        "refusing" => Ok(Health::Refusing),
+        "down" => Ok(Health::Down),
+        name => Err(unknown_name("result of a probe", name)),
     }
 }
 
@@ -84,16 +109,17 @@ pub(super) fn size_from_js(size: JsValue) -> u64 {
 }
 
 /// Reads an `ItemResult`.
-pub(super) fn result_from_js(result: JsValue) -> (ItemIndex, Outcome) {
+pub(super) fn result_from_js(result: JsValue) -> Result<(ItemIndex, Outcome), JsError> {
     let result: ItemResult = result.unchecked_into();
     let value = result.outcome();
     let outcome = match value.as_string().as_deref() {
         None => Outcome::Stubs(stubs_from_js(value.unchecked_ref())),
         Some("missing") => Outcome::Missing,
         Some("omitted") => Outcome::Omitted,
-        Some(_) => Outcome::Error,
+        Some("error") => Outcome::Error,
+        Some(name) => return Err(unknown_name("outcome", name)),
     };
-    (result.index(), outcome)
+    Ok((result.index(), outcome))
 }
 
 fn stubs_from_js(stubs: &HostStubs) -> Stubs {
@@ -103,6 +129,10 @@ fn stubs_from_js(stubs: &HostStubs) -> Stubs {
         doc_bytes: to_bytes(stubs.doc_bytes()),
         allows_bulk: stubs.allows_bulk(),
     }
+}
+
+fn unknown_name(category: &str, name: &str) -> JsError {
+    JsError::new(&(String::from("unknown ") + category + ": " + name))
 }
 
 /// A server can declare any size. Limiting it to 32 bits keeps the planner's sums from overflowing.

@@ -118,7 +118,7 @@ impl Driver {
         let fetch = create_fetch();
         let sending = host.send(&convert::request_to_js(&request), fetch.as_ref());
         let failure = JsFuture::from(sending.unwrap_throw()).await.unwrap_throw();
-        let failure = convert::failure_from_js(failure);
+        let failure = convert::failure_from_js(failure).unwrap_or_else(throw);
         self.handle(
             job,
             Event::Ended {
@@ -132,6 +132,12 @@ impl Driver {
         let health = JsFuture::from(host.probe().unwrap_throw())
             .await
             .unwrap_throw();
-        self.handle(job, Event::Probed(convert::health_from_js(&health)));
+        let health = convert::health_from_js(&health).unwrap_or_else(throw);
+        self.handle(job, Event::Probed(health));
     }
+}
+
+/// A task has no caller that could take an error. The host treats an exception as a trap.
+fn throw<T>(error: JsError) -> T {
+    wasm_bindgen::throw_val(error.into())
 }

@@ -1,5 +1,5 @@
-//! Everything that the engine needs from JavaScript. `js/databases/couch/job.ts` implements it, and the TypeScript
-//! compiler checks that against these declarations.
+//! Everything that the engine needs from JavaScript. `js/databases/couch/job.ts` implements it, and
+//! the TypeScript compiler checks that against these declarations.
 
 use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -18,15 +18,33 @@ js_methods! {
 }
 
 js_properties! {
-    /// The settings of a job. `JobConfig` in src/config.rs documents them.
+    /// The settings of every job. `JobConfig` in src/config.rs documents them.
     interface JobSettings {
-        kind as kind: String as "'diff' | 'read' | 'attachment' | 'write' | 'check'";
+        kind as kind: String as "JobKind['kind']";
+        stall_timeout_ms as stallTimeoutMs: f64 as "number";
+        round_trip_ms as roundTripMs: f64 as "number";
+    }
+}
+
+js_properties! {
+    /// `Priority` in src/config.rs documents it.
+    interface JobPriority {
         is_low_priority as isLowPriority: bool as "boolean";
+    }
+}
+
+js_properties! {
+    /// `DownloadLimits` in src/config.rs documents them.
+    interface DownloadLimits {
         concurrency as concurrency: Option<u32> as "number | undefined";
         connections as connections: u32 as "number";
         max_buffer_bytes as maxBufferBytes: f64 as "number";
-        stall_timeout_ms as stallTimeoutMs: f64 as "number";
-        round_trip_ms as roundTripMs: f64 as "number";
+    }
+}
+
+js_properties! {
+    /// `ReadSettings` in src/config.rs documents them.
+    interface ReadSettings {
         reported_doc_bytes as reportedDocBytes: Option<f64> as "number | undefined";
         is_couchdb as isCouchDB: bool as "boolean";
         allows_multipart as allowsMultipart: bool as "boolean";
@@ -38,7 +56,7 @@ js_properties! {
 
 js_methods! {
     /// Runs the commands of one job. `Command` in src/planner.rs documents them. If a method throws
-    /// or rejects, the engine becomes unusable.
+    /// or rejects, or resolves with an unknown name, the engine becomes unusable.
     interface JobHost {
         /// Resolves when the request has ended. Once it may be sent, the host calls `fetch`, unless
         /// it has to use that of the app or of PouchDB.

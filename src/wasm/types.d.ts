@@ -1,6 +1,14 @@
 // The data that crosses the boundary between JavaScript and the engine. wasm-bindgen copies this
 // file into pkg/engine.d.ts, next to the methods that src/wasm/host.rs declares.
 
+/** What the items of a job are, with their own settings. `Kind` in src/config.rs documents them. */
+export type JobKind =
+  | { kind: 'diff' }
+  | ({ kind: 'read' } & JobPriority & DownloadLimits & ReadSettings)
+  | ({ kind: 'attachment' } & JobPriority & DownloadLimits)
+  | ({ kind: 'write' } & JobPriority)
+  | { kind: 'check' };
+
 /** An endpoint with its parameters. `Method` in src/request.rs documents them. */
 export type RequestMethod =
   | 'diff'

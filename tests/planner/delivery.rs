@@ -1,19 +1,23 @@
 //! Tests of when the planner delivers items, and of the limit on buffered bytes.
 
-use pouchdb_fast_sync::config::JobConfig;
+use pouchdb_fast_sync::config::{DownloadLimits, JobConfig, Kind, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::request::Outcome;
 
-use crate::support::{Harness, read_config, sizes_of, stubs, with_stubs};
+use crate::support::{Harness, read_config, read_settings, sizes_of, stubs, with_stubs};
 
 const PHOTO_BYTES: u64 = 2_000_000;
 
 fn with_buffer(max_buffer_bytes: u64) -> JobConfig {
-    JobConfig {
+    let limits = DownloadLimits {
         max_buffer_bytes,
         connections: 100,
-        ..read_config()
-    }
+        ..DownloadLimits::default()
+    };
+    JobConfig::new(Kind::Read(ReadSettings {
+        limits,
+        ..read_settings()
+    }))
 }
 
 #[test]

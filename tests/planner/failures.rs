@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{JobConfig, Kind, Priority, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass::{
     GatewayError, Network, Permanent, Rejected, ServerError, Timeout, TooLarge, Unsupported,
 };
@@ -12,11 +12,18 @@ use pouchdb_fast_sync::request::Method::{
 };
 use pouchdb_fast_sync::request::Outcome;
 
-use crate::support::{Harness, methods_of, rate_limit, read_config, sizes_of, stubs, with_stubs};
+use crate::support::{
+    Harness, methods_of, rate_limit, read_config, read_settings, sizes_of, stubs, with_stubs,
+};
 
 #[test]
 fn fails_the_job_soon_and_blames_no_item_while_the_probe_fails() {
-    for kind in [Kind::Diff, Kind::Read, Kind::Write, Kind::Check] {
+    for kind in [
+        Kind::Diff,
+        Kind::Read(ReadSettings::default()),
+        Kind::Write(Priority::Normal),
+        Kind::Check,
+    ] {
         for (failure, health) in [
             (Network.into(), Health::Down),
             (Timeout.into(), Health::Down),
@@ -37,7 +44,11 @@ fn fails_the_job_soon_and_blames_no_item_while_the_probe_fails() {
 
 #[test]
 fn bounds_the_requests_if_only_the_probe_succeeds() {
-    for kind in [Kind::Diff, Kind::Read, Kind::Write] {
+    for kind in [
+        Kind::Diff,
+        Kind::Read(ReadSettings::default()),
+        Kind::Write(Priority::Normal),
+    ] {
         for class in [Network, Timeout, ServerError, Rejected, TooLarge, Permanent] {
             let mut harness = Harness::new(JobConfig::new(kind), 2_000);
             let count = harness.serve(class, |_| true).len();
@@ -49,12 +60,19 @@ fn bounds_the_requests_if_only_the_probe_succeeds() {
 
 #[test]
 fn stops_at_the_hosts_limit_on_failures() {
-    let config = JobConfig {
+    let config = JobConfig::new(Kind::Read(ReadSettings {
         max_failures: Some(2),
-        ..JobConfig::new(Kind::Check)
-    };
+        ..read_settings()
+    }));
     let mut harness = Harness::new(config, 1);
     assert_eq!(harness.serve(Network, |_| true).len(), 2);
+    assert!(harness.has_failed());
+}
+
+#[test]
+fn never_repeats_a_check() {
+    let mut harness = Harness::new(JobConfig::new(Kind::Check), 1);
+    assert_eq!(harness.serve(Network, |_| true).len(), 1);
     assert!(harness.has_failed());
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{JobConfig, Kind, Priority};
 use pouchdb_fast_sync::error::{ErrorClass, Health};
 
 use crate::support::{Harness, sizes_of};
@@ -10,7 +10,7 @@ use crate::support::{Harness, sizes_of};
 const NOTE_BYTES: u64 = 1_000;
 
 fn writing(count: usize, item_bytes: u64) -> Harness {
-    let mut harness = Harness::new(JobConfig::new(Kind::Write), 0);
+    let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 0);
     harness.enqueue(count, item_bytes);
     harness
 }

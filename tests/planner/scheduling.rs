@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{DownloadLimits, JobConfig, Kind, Priority, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::planner::Command;
 use pouchdb_fast_sync::request::Method::{
@@ -10,7 +10,9 @@ use pouchdb_fast_sync::request::Method::{
 };
 use pouchdb_fast_sync::request::{Outcome, Stubs};
 
-use crate::support::{Harness, methods_of, rate_limit, read_config, stubs, with_stubs};
+use crate::support::{
+    Harness, methods_of, rate_limit, read_config, read_settings, stubs, with_stubs,
+};
 
 #[test]
 fn requests_missing_revisions_again_with_latest_and_a_quorum() {
@@ -51,10 +53,10 @@ fn chooses_the_cheapest_method_for_attachments() {
         (partly_known, Attachment, Attachment),
     ] {
         for (allows_multipart, expected) in [(true, with_multipart), (false, without_multipart)] {
-            let config = JobConfig {
+            let config = JobConfig::new(Kind::Read(ReadSettings {
                 allows_multipart,
-                ..read_config()
-            };
+                ..read_settings()
+            }));
             let requests = with_stubs(config, 3, &stubs).poll_requests();
             assert_eq!(methods_of(&requests), [expected], "{stubs:?}");
         }
@@ -64,10 +66,13 @@ fn chooses_the_cheapest_method_for_attachments() {
 #[test]
 fn avoids_base64_on_a_slow_link() {
     for (duration_ms, expected) in [(2, InlineAttachments), (2_000, Attachment)] {
-        let config = JobConfig {
+        let settings = ReadSettings {
             allows_multipart: false,
+            ..read_settings()
+        };
+        let config = JobConfig {
             round_trip: Duration::from_millis(50),
-            ..read_config()
+            ..JobConfig::new(Kind::Read(settings))
         };
         let mut harness = Harness::new(config, 40);
         let request = harness.expect_one_request();
@@ -104,13 +109,18 @@ fn sends_no_further_request_while_a_slow_link_is_saturated() {
 
 #[test]
 fn shares_a_rate_limit_without_starving_a_push() {
-    let mut harness = Harness::new(JobConfig::new(Kind::Attachment), 1);
+    let mut harness = Harness::new(
+        JobConfig::new(Kind::Attachment(DownloadLimits::default())),
+        1,
+    );
     let request = harness.expect_one_request();
     let retry_after = Duration::from_secs(7);
     harness.fail(&request, rate_limit(Some(retry_after)));
     let mut earliest = harness.now + retry_after;
     harness.enqueue(1_000, 0);
-    let push = harness.planner.open(JobConfig::new(Kind::Write));
+    let push = harness
+        .planner
+        .open(JobConfig::new(Kind::Write(Priority::Normal)));
     harness.job = push;
     harness.enqueue(1_000, 5_000_000);
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{JobConfig, Kind, ReadSettings};
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
 use pouchdb_fast_sync::request::{ItemIndex, Method, Outcome, Request, RequestId, Stubs};
@@ -210,11 +210,16 @@ impl Harness {
 }
 
 /// Returns the defaults for a download from a server that has reported small documents.
-pub(crate) fn read_config() -> JobConfig {
-    JobConfig {
+pub(crate) fn read_settings() -> ReadSettings {
+    ReadSettings {
         reported_doc_bytes: Some(100),
-        ..JobConfig::new(Kind::Read)
+        ..ReadSettings::default()
     }
+}
+
+/// Returns a job with [`read_settings`].
+pub(crate) fn read_config() -> JobConfig {
+    JobConfig::new(Kind::Read(read_settings()))
 }
 
 /// Returns the stubs of a small document with `count` attachments of `bytes` each.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{JobConfig, Kind, Priority};
 use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::request::{Outcome, Request};
 
@@ -34,7 +34,7 @@ impl Uplink {
     fn push(&self, count: usize, item_bytes: u64) -> Vec<Request> {
         let config = JobConfig {
             round_trip: Duration::from_millis(self.round_trip_ms),
-            ..JobConfig::new(Kind::Write)
+            ..JobConfig::new(Kind::Write(Priority::Normal))
         };
         let mut harness = Harness::new(config, 0);
         harness.enqueue(count, item_bytes);
@@ -122,7 +122,7 @@ fn limits_an_upload_to_1000_documents_and_12_megabytes_on_any_link() {
 fn remembers_a_limit_on_the_size_of_a_body() {
     // Without CORS headers, a browser reports a 413 as a network error.
     for class in [ErrorClass::TooLarge, ErrorClass::Network] {
-        for kind in [Kind::Write, Kind::Diff] {
+        for kind in [Kind::Write(Priority::Normal), Kind::Diff] {
             let mut harness = job_with(kind, 3_000, NOTE_BYTES);
             let requests = harness.serve(class, |request| request.items.len() > 50);
             let sizes = sizes_of(&requests);
@@ -169,7 +169,7 @@ fn uploads_a_document_that_exceeds_every_limit_on_its_own() {
 
 #[test]
 fn isolates_a_rejected_document_in_few_requests() {
-    for kind in [Kind::Write, Kind::Diff] {
+    for kind in [Kind::Write(Priority::Normal), Kind::Diff] {
         let mut harness = job_with(kind, 1_000, 100);
         let requests = harness.serve(ErrorClass::Rejected, |request| request.items.contains(&617));
         assert!(requests.len() < 40, "{:?}", sizes_of(&requests));
@@ -179,7 +179,7 @@ fn isolates_a_rejected_document_in_few_requests() {
 
 #[test]
 fn uploads_only_the_document_with_an_error_row_again() {
-    let mut harness = job_with(Kind::Write, 10, NOTE_BYTES);
+    let mut harness = job_with(Kind::Write(Priority::Normal), 10, NOTE_BYTES);
     let request = harness.expect_one_request();
     harness.respond_with(&request, |item| match item {
         5 => Outcome::Error,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{JobConfig, Kind, ReadSettings};
 use pouchdb_fast_sync::error::{ErrorClass, Health};
 use pouchdb_fast_sync::planner::{Command, Event};
 use pouchdb_fast_sync::request::{ItemIndex, Method, Outcome, Request, RequestId};
@@ -188,17 +188,22 @@ impl<'a> Host<'a> {
     }
 
     fn check_limits(&self, request: &Request) {
-        let config = &self.workload.config;
-        assert!(config.is_couchdb || !request.single_replica);
-        assert!(config.allows_multipart || request.method != Method::MultipartAttachments);
-        assert_eq!(config.kind == Kind::Write, request.method == Method::Write);
-        match config.kind {
-            Kind::Read | Kind::Attachment => {
-                assert!(self.in_flight.len() as u32 <= config.concurrency.unwrap_or(u32::MAX));
+        let kind = &self.workload.config.kind;
+        let read = kind.read_settings();
+        assert!(read.is_some_and(|read| read.is_couchdb) || !request.single_replica);
+        let is_multipart = request.method == Method::MultipartAttachments;
+        assert!(read.is_some_and(|read| read.allows_multipart) || !is_multipart);
+        assert_eq!(
+            matches!(kind, Kind::Write(_)),
+            request.method == Method::Write
+        );
+        match kind {
+            Kind::Read(ReadSettings { limits, .. }) | Kind::Attachment(limits) => {
+                assert!(self.in_flight.len() as u32 <= limits.concurrency.unwrap_or(u32::MAX));
                 let is_next = request.items[0] == self.delivered_count;
-                assert!(is_next || self.buffered_bytes() <= config.max_buffer_bytes);
+                assert!(is_next || self.buffered_bytes() <= limits.max_buffer_bytes);
             }
-            Kind::Write | Kind::Check => {
+            Kind::Write(_) | Kind::Check => {
                 assert_eq!(self.in_flight.len(), 1);
                 let unsent = (self.delivered_count..)
                     .filter(|&item| !self.items[item as usize].is_settled());

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{JobConfig, Kind, ReadSettings};
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
 use pouchdb_fast_sync::request::{Method, Outcome, Request, RequestId, Stubs};
@@ -145,10 +145,13 @@ impl Download {
 impl Run {
     fn new(download: Download) -> Self {
         let mut planner = Planner::new(1);
-        let job = planner.open(JobConfig {
+        let settings = ReadSettings {
             reported_doc_bytes: Some((download.doc_bytes + download.attachment_bytes) as u64),
+            ..ReadSettings::default()
+        };
+        let job = planner.open(JobConfig {
             round_trip: Duration::from_millis(download.link.round_trip_ms as u64),
-            ..JobConfig::new(Kind::Read)
+            ..JobConfig::new(Kind::Read(settings))
         });
         let sizes = vec![0; download.doc_count as usize];
         planner.handle(job, Event::Enqueued(sizes), Timestamp::from_millis(0));

@@ -21,7 +21,7 @@ use proptest::sample::{select, subsequence};
 use proptest::{collection, option};
 
 use host::Workload;
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{DownloadLimits, JobConfig, Kind, Priority, ReadSettings};
 use pouchdb_fast_sync::error::{ErrorClass, Health};
 use pouchdb_fast_sync::request::Method;
 use server::{Defect, Faults, Server};
@@ -94,26 +94,23 @@ prop_compose! {
 
 prop_compose! {
     fn arbitrary_config()(
-        kind in prop_oneof![
-            Just(Kind::Read),
-            select(&[Kind::Diff, Kind::Attachment, Kind::Write, Kind::Check]),
-        ],
+        kind in prop_oneof![Just(0usize), select(&[1, 2, 3, 4])],
         is_low_priority in prop::bool::weighted(0.3),
         concurrency in option::of(1..7u32),
         connections in select(&[6, 100]),
         max_buffer_bytes in select(&[1_000, 60_000, 900_000, 16 << 20]),
         [is_couchdb, allows_multipart, streams_responses] in [prop::bool::weighted(0.7); 3],
     ) -> JobConfig {
-        JobConfig {
-            is_low_priority,
-            concurrency,
-            connections,
-            max_buffer_bytes,
+        let priority = if is_low_priority { Priority::Low } else { Priority::Normal };
+        let limits = DownloadLimits { priority, concurrency, connections, max_buffer_bytes };
+        let settings = ReadSettings {
+            limits,
             is_couchdb,
             allows_multipart,
             streams_responses,
-            ..JobConfig::new(kind)
-        }
+            ..ReadSettings::default()
+        };
+        JobConfig::new([Kind::Read(settings), Kind::Diff, Kind::Attachment(limits), Kind::Write(priority), Kind::Check][kind])
     }
 }
 
@@ -145,9 +142,11 @@ proptest! {
     #[test]
     fn transfers_every_intact_item_despite_bad_ones(
         server in arbitrary_server(),
-        workloads in collection::vec(arbitrary_workload(), 1..5),
+        mut workloads in collection::vec(arbitrary_workload(), 1..5),
         seed in any::<u64>(),
     ) {
+        // A check ends with its first failure.
+        workloads.retain(|workload| workload.config.kind != Kind::Check);
         for host in Simulation::new(&server, Faults::NONE, workloads, seed).run() {
             prop_assert!(!host.has_failed());
             for item in host.incomplete_deliveries() {

@@ -1,6 +1,6 @@
 //! Tests of how a job with low priority shares the link with another one.
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{DownloadLimits, JobConfig, Kind, Priority, ReadSettings};
 use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
 use pouchdb_fast_sync::request::{Outcome, Request};
 use pouchdb_fast_sync::time::Timestamp;
@@ -18,11 +18,7 @@ fn open(planner: &mut Planner, config: JobConfig, count: usize, bytes: u64) -> J
 }
 
 fn open_files(planner: &mut Planner, kind: Kind) -> JobId {
-    let config = JobConfig {
-        is_low_priority: true,
-        ..JobConfig::new(kind)
-    };
-    open(planner, config, FILE_COUNT, 2_000_000)
+    open(planner, JobConfig::new(kind), FILE_COUNT, 2_000_000)
 }
 
 /// Returns the requests that can be sent now, which must all belong to `expected_job`.
@@ -61,11 +57,20 @@ fn respond(planner: &mut Planner, job: JobId, requests: Vec<Request>) {
 #[test]
 fn downloads_of_files_make_room_for_an_edit_but_never_stop() {
     let mut planner = Planner::new(1);
-    let files = open_files(&mut planner, Kind::Attachment);
+    let limits = DownloadLimits {
+        priority: Priority::Low,
+        ..DownloadLimits::default()
+    };
+    let files = open_files(&mut planner, Kind::Attachment(limits));
     let first_files = poll(&mut planner, files);
     assert_eq!(first_files.len(), 3);
 
-    let notes = open(&mut planner, JobConfig::new(Kind::Read), 1, 0);
+    let notes = open(
+        &mut planner,
+        JobConfig::new(Kind::Read(ReadSettings::default())),
+        1,
+        0,
+    );
     let edit = poll(&mut planner, notes);
     assert_eq!(edit.len(), 1);
 
@@ -78,10 +83,15 @@ fn downloads_of_files_make_room_for_an_edit_but_never_stop() {
 #[test]
 fn an_edit_passes_the_upload_of_a_file_and_precedes_the_next_one() {
     let mut planner = Planner::new(1);
-    let files = open_files(&mut planner, Kind::Write);
+    let files = open_files(&mut planner, Kind::Write(Priority::Low));
     let first_file = poll(&mut planner, files);
 
-    let notes = open(&mut planner, JobConfig::new(Kind::Write), 1, 100);
+    let notes = open(
+        &mut planner,
+        JobConfig::new(Kind::Write(Priority::Normal)),
+        1,
+        100,
+    );
     let edit = poll(&mut planner, notes);
     assert_eq!(edit.len(), 1);
 

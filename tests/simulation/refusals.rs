@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{JobConfig, Kind, Priority, ReadSettings};
 use pouchdb_fast_sync::error::{ErrorClass, Health};
 use pouchdb_fast_sync::planner::{Command, Event, JobId, Planner};
 use pouchdb_fast_sync::request::{Outcome, Request};
@@ -34,7 +34,9 @@ impl Push {
 
     /// Returns `false` if the job has failed, and not only its item.
     fn upload(&mut self, refusal: Option<ErrorClass>) -> bool {
-        let job = self.planner.open(JobConfig::new(Kind::Write));
+        let job = self
+            .planner
+            .open(JobConfig::new(Kind::Write(Priority::Normal)));
         self.report(job, Event::Enqueued(vec![PHOTO_BYTES]));
         let awaited = Event::Awaited {
             max_items: 1,
@@ -126,7 +128,7 @@ fn occasional_retries_are_no_run() {
 fn deliver_despite_failure(refusal: Option<ErrorClass>) -> Option<u32> {
     let mut planner = Planner::new(1);
     let mut now = Timestamp::from_millis(0);
-    let job = planner.open(JobConfig::new(Kind::Read));
+    let job = planner.open(JobConfig::new(Kind::Read(ReadSettings::default())));
     let awaited = Event::Awaited {
         max_items: 2,
         waits_for_all: true,

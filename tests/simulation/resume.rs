@@ -1,6 +1,6 @@
 //! Downloads one large attachment over a connection that keeps breaking.
 
-use pouchdb_fast_sync::config::{JobConfig, Kind};
+use pouchdb_fast_sync::config::{DownloadLimits, JobConfig, Kind};
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::planner::{Command, Event, Planner};
 use pouchdb_fast_sync::time::Timestamp;
@@ -18,7 +18,7 @@ enum End {
 fn download(class: ErrorClass, kept_after: impl Fn(u64) -> u64) -> End {
     let mut planner = Planner::new(1);
     let mut now = Timestamp::from_millis(0);
-    let job = planner.open(JobConfig::new(Kind::Attachment));
+    let job = planner.open(JobConfig::new(Kind::Attachment(DownloadLimits::default())));
     planner.handle(job, Event::Enqueued(vec![FILE_BYTES]), now);
     let mut tries = 0;
     while tries < 100 {

@@ -86,11 +86,11 @@ impl Server {
     pub(crate) fn item_size(&self, kind: Kind, item: ItemIndex) -> u64 {
         let data_bytes = self.attachment_bytes();
         match kind {
-            Kind::Read => 0,
+            Kind::Read(_) => 0,
             Kind::Diff | Kind::Check => 80,
-            Kind::Attachment => self.attachment_sizes[0],
-            Kind::Write if self.has_attachments(item) => self.doc_bytes + data_bytes * 4 / 3,
-            Kind::Write => self.doc_bytes,
+            Kind::Attachment(_) => self.attachment_sizes[0],
+            Kind::Write(_) if self.has_attachments(item) => self.doc_bytes + data_bytes * 4 / 3,
+            Kind::Write(_) => self.doc_bytes,
         }
     }
 

@@ -69,7 +69,7 @@ impl<'a> Simulation<'a> {
     }
 
     fn open_job(&mut self, workload: Workload) {
-        let job = self.planner.open(workload.config.clone());
+        let job = self.planner.open(workload.config);
         let sizes: Vec<_> = (0..workload.item_count)
             .map(|item| self.server.item_size(workload.config.kind, item))
             .collect();

@@ -3,11 +3,14 @@
 // The planner only sees their indexes and sizes. IDs, bodies and errors stay here, because another
 // JSON parser could change large integers, lone surrogates or the order of keys.
 import type {
+  DownloadLimits,
   Engine,
   EngineFetch,
   HostFailure,
   JobHost,
-  JobSettings,
+  JobKind,
+  JobPriority,
+  ReadSettings,
   RequestPlan,
 } from '../../../pkg/engine.js';
 import { plannerOf } from '../../engine/planners.js';
@@ -39,7 +42,7 @@ const BROWSER_CONNECTIONS = 6;
 
 export interface JobOptions<Item> {
   server: Server;
-  settings: Pick<JobSettings, 'kind'> & Partial<JobSettings>;
+  settings: JobKind;
   /** Returns the bytes that an item adds to a request or a response, if they are known. */
   sizeOf?: (item: Item) => number;
   /** Sends one request without retries, and reports the outcome of each item to it. */
@@ -80,7 +83,11 @@ export class Job<Item> {
     this.#options = options;
     this.#engine = plannerOf(server.pouch);
     this.#controller = createChildController(signal);
-    this.#id = this.#engine.open({ ...defaultSettings(server), ...settings }, this.#createHost());
+    const timing = {
+      stallTimeoutMs: server.stallTimeoutMs,
+      roundTripMs: server.transport.roundTripMs ?? 0,
+    };
+    this.#id = this.#engine.open({ ...settings, ...timing }, this.#createHost());
     const removeTrapListener = onTrap(({ message }) => this.end(new RestartRequiredError(message)));
     onAbort(this.#controller.signal, () => {
       removeTrapListener();
@@ -205,14 +212,19 @@ export class Job<Item> {
   }
 }
 
-function defaultSettings(server: Server): Omit<JobSettings, 'kind'> {
+export function defaultDownloadLimits(): JobPriority & DownloadLimits {
   return {
     isLowPriority: false,
     concurrency: undefined,
     connections: isNodeBuild() ? BUILTIN_BATCH_SIZE : BROWSER_CONNECTIONS,
     maxBufferBytes: DEFAULT_MAX_BUFFER_BYTES,
-    stallTimeoutMs: server.stallTimeoutMs,
-    roundTripMs: server.transport.roundTripMs ?? 0,
+  };
+}
+
+/** Returns settings that assume nothing about the server. */
+export function defaultReadSettings(server: Server): JobPriority & DownloadLimits & ReadSettings {
+  return {
+    ...defaultDownloadLimits(),
     reportedDocBytes: undefined,
     isCouchDB: false,
     allowsMultipart: false,

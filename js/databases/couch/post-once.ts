@@ -13,7 +13,7 @@ export async function postOnce(
   let response = {};
   const job = new Job<string>({
     server,
-    settings: { kind: 'check', maxFailures: 1 },
+    settings: { kind: 'check' },
     send: async (planned) => {
       response = await planned.postJson(path, body, { timeoutMs: undefined, ...request });
       planned.report(planned.items);

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::Job;
+use super::fallback::{avoid_method, requeue_with_fallback};
+use super::state::JobState;
 use crate::error::{ErrorClass, Failure, Health};
 use crate::link::{Link, MAX_FAILED_ITEMS};
-use crate::planner::Command;
-use crate::planner::attachments::choose_method;
 use crate::planner::in_flight::InFlight;
 use crate::planner::jitter::Jitter;
+use crate::planner::messages::Command;
 use crate::planner::queue::{Key, SPLIT_PARTS, State};
 use crate::request::{ItemIndex, Method, Outcome};
 use crate::retry_policy::{Decision, FailedTry, retry_delay, throttle_cause};
@@ -95,34 +95,39 @@ impl Recovery {
         let delay = retry_delay(failures, self.jitter.draw());
         self.delay_until(start + delay);
     }
-}
 
-impl Job {
     /// `request` is no longer in flight, and has items without an outcome.
     pub(super) fn handle_failure(
         &mut self,
+        job: &mut JobState,
         request: InFlight,
         failure: Failure,
         link: &mut Link,
         now: Timestamp,
     ) {
-        self.record_failure(&request, failure, link, now);
+        self.record_failure(job, &request, failure, link, now);
         let key = request.pending()[0];
-        if failure.kept_bytes >= self.queue[key].kept_bytes + MIN_ADVANCE_BYTES {
-            self.queue.resume(key, failure.kept_bytes);
-            self.recovery.reset_counts();
-            self.recovery.back_off(1, request.sent_at());
+        if failure.kept_bytes >= job.queue[key].kept_bytes + MIN_ADVANCE_BYTES {
+            job.queue.resume(key, failure.kept_bytes);
+            self.reset_counts();
+            self.back_off(1, request.sent_at());
         } else {
-            self.decide(request, failure, None, link, now);
+            self.decide(job, request, failure, None, link, now);
         }
     }
 
-    pub(super) fn handle_probe(&mut self, health: Health, link: &mut Link, now: Timestamp) {
+    pub(super) fn handle_probe(
+        &mut self,
+        job: &mut JobState,
+        health: Health,
+        link: &mut Link,
+        now: Timestamp,
+    ) {
         if health == Health::Down {
             link.on_outage();
         }
-        for (request, failure) in std::mem::take(&mut self.recovery.undecided) {
-            self.decide(request, failure, Some(health), link, now);
+        for (request, failure) in std::mem::take(&mut self.undecided) {
+            self.decide(job, request, failure, Some(health), link, now);
         }
     }
 
@@ -130,96 +135,66 @@ impl Job {
     /// document makes CouchDB report an error in every row, and a gateway may limit the results.
     pub(super) fn confirm_rows(
         &mut self,
+        job: &mut JobState,
         rows: &[(Key, Outcome)],
         was_alone: bool,
         now: Timestamp,
     ) {
         // If every row fails alone too, only a random part is checked, so that the same corrupt
         // documents cannot use up the checks of every retry.
-        let checks_errors = self.recovery.failed_items.len() < MAX_FAILED_ITEMS
-            || self.recovery.jitter.draw() < 1.0 / (2 * SPLIT_PARTS) as f64;
+        let checks_errors = self.failed_items.len() < MAX_FAILED_ITEMS
+            || self.jitter.draw() < 1.0 / (2 * SPLIT_PARTS) as f64;
         let mut unconfirmed = Vec::new();
         for (key, outcome) in rows {
             let is_error = *outcome == Outcome::Error;
-            let is_first_error =
-                self.queue[*key].failures == 0 && self.recovery.failed_items.is_empty();
+            let is_first_error = job.queue[*key].failures == 0 && self.failed_items.is_empty();
             if !was_alone && (checks_errors || !is_error) {
                 unconfirmed.push(*key);
             } else if is_error && is_first_error {
-                self.retry_row(*key, now);
+                self.retry_row(job, *key, now);
             } else {
-                self.queue.set_state(*key, State::Finished);
+                job.queue.set_state(*key, State::Finished);
                 if is_error {
-                    self.queue.abandon(key.item);
-                    self.recovery.failed_items.push(key.item);
+                    job.queue.abandon(key.item);
+                    self.failed_items.push(key.item);
                 }
             }
         }
-        self.queue.split(&unconfirmed);
+        job.queue.split(&unconfirmed);
     }
 
-    pub(super) fn retry_row(&mut self, key: Key, now: Timestamp) {
-        self.queue.requeue(key, self.queue[key].failures + 1);
-        self.recovery.back_off(1, now);
-    }
-
-    pub(super) fn requeue_with_fallback(&mut self, keys: &[Key], link: &Link, now: Timestamp) {
-        for &key in keys {
-            let entry = &self.queue[key];
-            let fallback = entry.method.fallback().unwrap_or(entry.method);
-            match entry.stubs.clone() {
-                Some(stubs) => {
-                    let method = choose_method(fallback, &stubs, &self.config, link, now);
-                    self.queue.request_attachments(key, method, *stubs);
-                }
-                None => self.queue.requeue_as(key, fallback),
-            }
-        }
-    }
-
-    pub(super) fn avoid_method(
-        &mut self,
-        method: Method,
-        is_rejected: bool,
-        link: &mut Link,
-        now: Timestamp,
-    ) {
-        if !link.features.is_available(method, now) {
-            return;
-        }
-        link.features.on_fallback(method, is_rejected, now);
-        if !link.features.is_available(method, now) {
-            self.commands.push_back(Command::Disable(method));
-        }
+    pub(super) fn retry_row(&mut self, job: &mut JobState, key: Key, now: Timestamp) {
+        job.queue.requeue(key, job.queue[key].failures + 1);
+        self.back_off(1, now);
     }
 
     fn record_failure(
         &mut self,
+        job: &JobState,
         request: &InFlight,
         failure: Failure,
         link: &mut Link,
         now: Timestamp,
     ) {
         link.on_failure(now);
-        let recovery = &mut self.recovery;
-        recovery.failed_request_count += 1;
-        recovery.silent_since = match failure.class {
-            ErrorClass::Timeout => recovery.silent_since.or(Some(request.sent_at())),
+        self.failed_request_count += 1;
+        self.silent_since = match failure.class {
+            ErrorClass::Timeout => self.silent_since.or(Some(request.sent_at())),
             _ => None,
         };
-        let congestion = link.congestion(self.config.kind);
+        let congestion = link.congestion_mut(&job.config.kind);
         // A server that lacks an optimization is not congested.
         if failure.class.is_transient() || !request.method().is_optimization() {
             congestion.on_failure(now);
         }
         let is_upload = !request.method().is_download();
         if is_upload && congestion.consecutive_failures() > MAX_UNDELAYED_FAILURES {
-            recovery.delay_until(request.sent_at() + FAILING_REQUEST_INTERVAL);
+            self.delay_until(request.sent_at() + FAILING_REQUEST_INTERVAL);
         }
         if let Some(cause) = throttle_cause(failure) {
             link.throttle.on_throttled(cause, failure.retry_after, now);
         }
-        if let Some(sizer) = link.upload_size(self.config.kind) {
+        if let Some(sizer) = link.upload_size_mut(&job.config.kind) {
             sizer.on_failure(request.upload_sample(now), now);
         }
         let was_interrupted =
@@ -231,33 +206,35 @@ impl Job {
 
     fn decide(
         &mut self,
+        job: &mut JobState,
         request: InFlight,
         failure: Failure,
         health: Option<Health>,
         link: &mut Link,
         now: Timestamp,
     ) {
-        let failed_try = self.describe(&request, failure, health, link, now);
-        let has_failures_left = self
+        let failed_try = self.describe(job, &request, failure, health, link, now);
+        let has_failures_left = job
             .config
-            .max_failures
-            .is_none_or(|max| self.recovery.failed_request_count < max);
-        let decision = if has_failures_left && self.recovery.fatal_item.is_none() {
+            .kind
+            .max_failures()
+            .is_none_or(|max| self.failed_request_count < max);
+        let decision = if has_failures_left && self.fatal_item.is_none() {
             failed_try.decide()
         } else {
             Decision::FailJob
         };
         if decision == Decision::Probe {
-            if self.recovery.undecided.is_empty() {
-                self.commands.push_back(Command::Probe);
+            if self.undecided.is_empty() {
+                job.commands.push_back(Command::Probe);
             }
-            self.recovery.undecided.push((request, failure));
+            self.undecided.push((request, failure));
             return;
         }
 
         let first = request.pending()[0];
         for &key in request.pending() {
-            self.queue.requeue(key, failed_try.failures);
+            job.queue.requeue(key, failed_try.failures);
         }
         if failed_try.needs_backoff(decision) {
             // A connection that has lasted for the whole delay is worth another try at once.
@@ -266,52 +243,50 @@ impl Job {
             } else {
                 now
             };
-            self.recovery.back_off(failed_try.failures, start);
+            self.back_off(failed_try.failures, start);
         }
         match decision {
             Decision::Probe | Decision::Retry => {}
-            Decision::Split => self.split(&request, failure, link, now),
-            Decision::FallBack => self.fall_back(&request, failure, link, now),
-            Decision::FailItem => self.fail_item(first, failure, link, now),
-            Decision::FailJob => {
-                self.recovery.fatal_item = self.recovery.fatal_item.or(Some(first.item))
-            }
+            Decision::Split => split(job, &request, failure, link, now),
+            Decision::FallBack => fall_back(job, &request, failure, link, now),
+            Decision::FailItem => self.fail_item(job, first, failure, link, now),
+            Decision::FailJob => self.fatal_item = self.fatal_item.or(Some(first.item)),
         }
         // The count continues, so that the job ends if the server is really overloaded.
-        if failure.class == ErrorClass::Throttled && self.queue[first].state == State::Waiting {
-            self.queue.requeue(first, failed_try.failures);
+        if failure.class == ErrorClass::Throttled && job.queue[first].state == State::Waiting {
+            job.queue.requeue(first, failed_try.failures);
         }
         // If GETs fail too, `_bulk_get` was not the cause.
-        if request.method() == Method::ReadSingle && self.recovery.fatal_item.is_some() {
+        if request.method() == Method::ReadSingle && self.fatal_item.is_some() {
             link.features.enable(Method::ReadLatest);
         }
     }
 
     fn describe(
         &self,
+        job: &JobState,
         request: &InFlight,
         failure: Failure,
         health: Option<Health>,
-        link: &mut Link,
+        link: &Link,
         now: Timestamp,
     ) -> FailedTry {
         // A response that has delivered some items is progress, however often that happens.
         let earlier_failures = if request.has_outcomes() {
             0
         } else {
-            self.queue[request.pending()[0]].failures
+            job.queue[request.pending()[0]].failures
         };
-        let max_silence = self.config.stall_timeout * MAX_SILENT_TIMEOUTS;
-        let congestion = link.congestion(self.config.kind);
+        let max_silence = job.config.stall_timeout * MAX_SILENT_TIMEOUTS;
+        let congestion = link.congestion(&job.config.kind);
         let had_extended_timeout =
             failure.class == ErrorClass::Timeout && congestion.has_item_timed_out();
-        let has_only_timed_out = self.recovery.failed_request_count >= MAX_SILENT_TIMEOUTS
+        let has_only_timed_out = self.failed_request_count >= MAX_SILENT_TIMEOUTS
             && self
-                .recovery
                 .silent_since
                 .is_some_and(|since| now >= since + max_silence);
         let is_isolating_item =
-            request.item_count() <= SPLIT_PARTS || !self.recovery.failed_items.is_empty();
+            request.item_count() <= SPLIT_PARTS || !self.failed_items.is_empty();
         FailedTry {
             failure,
             health,
@@ -324,56 +299,75 @@ impl Job {
         }
     }
 
-    fn split(&mut self, request: &InFlight, failure: Failure, link: &mut Link, now: Timestamp) {
-        self.queue.split(request.pending());
-        link.congestion(self.config.kind).degrade();
-        let is_small = if request.method().is_read() {
-            request.item_count() < MIN_OVERSIZED_DOCS
-        } else {
-            request.known_bytes() < MIN_OVERSIZED_BYTES
-        };
-        let may_be_oversized = match failure.class {
-            ErrorClass::TooLarge | ErrorClass::Timeout => true,
-            ErrorClass::Rejected | ErrorClass::Permanent => false,
-            _ => !is_small,
-        };
-        if !may_be_oversized {
-            return;
-        }
-        match link.upload_size(self.config.kind) {
-            Some(sizer) => sizer.on_oversized(request.known_bytes(), now),
-            None => link.read_size.on_oversized(request.item_count()),
-        }
-    }
-
-    fn fall_back(&mut self, request: &InFlight, failure: Failure, link: &mut Link, now: Timestamp) {
-        let method = request.method();
-        let is_rejected = match failure.class {
-            ErrorClass::Permanent | ErrorClass::Unsupported => true,
-            ErrorClass::Rejected => method.is_optimization(),
-            _ => false,
-        };
-        self.avoid_method(method, is_rejected, link, now);
-        self.requeue_with_fallback(request.pending(), link, now);
-    }
-
-    fn fail_item(&mut self, key: Key, failure: Failure, link: &mut Link, now: Timestamp) {
-        let congestion = link.congestion(self.config.kind);
+    fn fail_item(
+        &mut self,
+        job: &mut JobState,
+        key: Key,
+        failure: Failure,
+        link: &mut Link,
+        now: Timestamp,
+    ) {
+        let congestion = link.congestion_mut(&job.config.kind);
         if failure.class == ErrorClass::Timeout {
             congestion.on_item_timeout();
         }
         // Several attachments of one revision may be in flight.
-        if !self.recovery.failed_items.contains(&key.item) {
-            let failed_items = congestion.failed_items();
+        if !self.failed_items.contains(&key.item) {
+            let failed_items = congestion.failed_items_mut();
             if failed_items.is_at_limit() {
                 failed_items.end_run();
-                self.recovery.fatal_item = Some(key.item);
+                self.fatal_item = Some(key.item);
                 return;
             }
             failed_items.on_failure(now);
-            self.recovery.failed_items.push(key.item);
+            self.failed_items.push(key.item);
         }
-        self.queue.abandon(key.item);
-        self.commands.push_back(Command::FailItem(key.item));
+        job.queue.abandon(key.item);
+        job.commands.push_back(Command::FailItem(key.item));
     }
+}
+
+fn split(
+    job: &mut JobState,
+    request: &InFlight,
+    failure: Failure,
+    link: &mut Link,
+    now: Timestamp,
+) {
+    job.queue.split(request.pending());
+    link.congestion_mut(&job.config.kind).degrade();
+    let is_small = if request.method().is_read() {
+        request.item_count() < MIN_OVERSIZED_DOCS
+    } else {
+        request.known_bytes() < MIN_OVERSIZED_BYTES
+    };
+    let may_be_oversized = match failure.class {
+        ErrorClass::TooLarge | ErrorClass::Timeout => true,
+        ErrorClass::Rejected | ErrorClass::Permanent => false,
+        _ => !is_small,
+    };
+    if !may_be_oversized {
+        return;
+    }
+    match link.upload_size_mut(&job.config.kind) {
+        Some(sizer) => sizer.on_oversized(request.known_bytes(), now),
+        None => link.read_size.on_oversized(request.item_count()),
+    }
+}
+
+fn fall_back(
+    job: &mut JobState,
+    request: &InFlight,
+    failure: Failure,
+    link: &mut Link,
+    now: Timestamp,
+) {
+    let method = request.method();
+    let is_rejected = match failure.class {
+        ErrorClass::Permanent | ErrorClass::Unsupported => true,
+        ErrorClass::Rejected => method.is_optimization(),
+        _ => false,
+    };
+    avoid_method(job, method, is_rejected, link, now);
+    requeue_with_fallback(job, request.pending(), link, now);
 }

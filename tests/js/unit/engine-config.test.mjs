@@ -1,15 +1,16 @@
-// The engine reads its settings with getters. These tests check that they reach the planner.
+// The engine reads its settings with getters. These tests check that they reach the planner, and
+// that it rejects names that it does not know.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTask } from 'node:timers/promises';
 import { loadEngine } from '../../../js/engine/load-engine.js';
 
-/** @import { JobSettings, RequestPlan } from '../../../pkg/engine.js' */
+/** @import { JobKind, JobSettings, RequestPlan } from '../../../pkg/engine.js' */
 
 const Engine = await loadEngine();
 
-/** @type {JobSettings} */
+/** @type {JobSettings & Extract<JobKind, { kind: 'read' }>} */
 const SETTINGS = {
   kind: 'read',
   isLowPriority: false,
@@ -26,17 +27,21 @@ const SETTINGS = {
   maxFailures: undefined,
 };
 
+function createEngine() {
+  return new Engine({ setTimer: () => () => {} }, 1);
+}
+
 /**
  * Queues 1,000 revisions, and returns their requests, which never get a response.
  *
- * @param {Partial<JobSettings>} overrides
+ * @param {Partial<typeof SETTINGS>} overrides
  */
 async function planRequests(overrides) {
   /** @type {RequestPlan[]} */
   const plans = [];
   /** @type {any} */
   const host = { send: (plan) => new Promise(() => plans.push(plan)) };
-  const engine = new Engine({ setTimer: () => () => {} }, 1);
+  const engine = createEngine();
   const job = engine.open({ ...SETTINGS, ...overrides }, host);
   engine.enqueue(job, new Array(1000).fill(0));
   await nextTask();
@@ -58,4 +63,14 @@ test('limits the responses by maxBufferBytes, which may have a fraction', async 
 test('chooses the parameters for the server, and passes on the timeout', async () => {
   const [plan] = await planRequests({ isCouchDB: false, stallTimeoutMs: 1234 });
   assert.deepEqual([plan.bulkGetPath, plan.timeoutMs], ['_bulk_get?revs=true&latest=true', 1234]);
+});
+
+test('rejects an unknown kind of job, and an unknown outcome', () => {
+  /** @type {any} */
+  const engine = createEngine();
+  assert.throws(() => engine.open({ ...SETTINGS, kind: 'reed' }, {}), /unknown kind of job: reed/);
+  const job = engine.open(SETTINGS, {});
+  const results = [{ index: 0, outcome: 'lost' }];
+  const report = () => engine.reportResults(job, 0, new Uint32Array(), results, 0);
+  assert.throws(report, /unknown outcome: lost/);
 });

@@ -3,7 +3,7 @@
 import pMap from 'p-map';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
 import type { Server } from '../server/server.js';
-import { Job } from '../job.js';
+import { defaultDownloadLimits, defaultReadSettings, Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import { canGunzip } from '../../../platform/gzip.js';
 import { matchByDocument } from '../../../protocol/bulk-get.js';
@@ -95,6 +95,7 @@ export class CouchDownloader implements Downloader {
       server: source,
       settings: {
         kind: 'read',
+        ...defaultReadSettings(source),
         isLowPriority: this.#options.isLowPriority ?? false,
         concurrency: pluginOptions.concurrency,
         maxBufferBytes: maxBufferBytesOf(pluginOptions),
@@ -212,7 +213,7 @@ export class CouchDownloader implements Downloader {
     download.recordRead({ type: 'found', docs: [doc] });
     const job = new Job<(typeof stubs)[number]>({
       server: source,
-      settings: { kind: 'attachment' },
+      settings: { kind: 'attachment', ...defaultDownloadLimits() },
       sizeOf: (stub) => totalStubBytes([stub]),
       send: async (planned) => {
         await download.fetchAttachment(stubs.indexOf(planned.item), { source, stats, planned });

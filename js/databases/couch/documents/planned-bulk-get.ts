@@ -4,7 +4,7 @@
 // Unlike in a replication, the caller's options fix the query, and the server's results are
 // returned as they are, including those for missing revisions.
 import type { Server } from '../server/server.js';
-import { Job } from '../job.js';
+import { defaultReadSettings, Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import { badShapeError } from '../../../core/errors.js';
 import { isTimeout } from '../../../http/error-classes.js';
@@ -56,7 +56,12 @@ export async function plannedBulkGet(
   const path = pathOf(query);
   const job: Job<Lookup> = new Job({
     server: source,
-    settings: { kind: 'read', maxFailures: MAX_FAILURES, reportedDocBytes: ASSUMED_DOC_BYTES },
+    settings: {
+      kind: 'read',
+      ...defaultReadSettings(source),
+      maxFailures: MAX_FAILURES,
+      reportedDocBytes: ASSUMED_DOC_BYTES,
+    },
     send: async (planned) => {
       if (planned.plan.method === 'readSingle') return job.end(new Error('_bulk_get fails'));
       await send(new StreamedRequest(OPERATION, { source, planned, stats }), path, planned);
