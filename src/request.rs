@@ -1,8 +1,15 @@
-//! The requests that the planner produces, and the outcomes of their items.
+//! The requests that the planner produces, and the outcomes of their items. This module has the
+//! query of every `_bulk_get` of a replication: see [`Request::bulk_get_path`] and [`Lookup`].
 //!
 //! See <https://docs.couchdb.org/en/stable/replication/protocol.html>.
 
 use std::time::Duration;
+
+/// The query of PouchDB's replicator. A cluster waits for all replicas (`fabric_doc_open_revs`).
+const LATEST_QUERY: &str = "revs=true&latest=true";
+
+/// With `att_encoding_info`, a response shows which digests are those of compressed data.
+const INLINE_QUERY: &str = "attachments=true&att_encoding_info=true";
 
 /// Identifies an item by its zero-based position among all that were enqueued in its job.
 pub type ItemIndex = u32;
@@ -100,6 +107,60 @@ pub struct Request {
     /// A response of this size holds much larger documents than expected. The host should then
     /// report its complete results, and fail the request. That does not count as a failure.
     pub max_response_bytes: Option<u64>,
+}
+
+impl Request {
+    /// Returns the path and query of a `_bulk_get`, relative to the database URL, or `None` for
+    /// another endpoint.
+    pub fn bulk_get_path(&self) -> Option<String> {
+        // A revision that is written without its history creates a false conflict if the target
+        // holds one of its ancestors.
+        let query = match self.method {
+            Method::ReadOneReplica => "revs=true",
+            Method::ReadLatest => LATEST_QUERY,
+            Method::MultipartAttachments => "revs=true&attachments=true",
+            Method::InlineAttachments => INLINE_QUERY,
+            Method::Diff
+            | Method::ReadSingle
+            | Method::Attachment
+            | Method::Write
+            | Method::Check => return None,
+        };
+        let quorum = if self.single_replica { "&r=1" } else { "" };
+        Some(String::from("_bulk_get?") + query + quorum)
+    }
+}
+
+/// The purpose of a read that the host needs, because of what it has found in documents. It sends
+/// the read as a [`Method::Check`], or as a step of a [`Method::Attachment`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lookup {
+    /// No documents. A browser caches a CORS preflight by its URL, so this has the query of the
+    /// first read from CouchDB.
+    Preflight,
+    /// Whether all replicas lack revisions that one of them has reported as missing.
+    MissingRevisions,
+    /// The leaves of documents to upload, whose histories and stubs show which attachments the
+    /// server already has.
+    UploadBases,
+    /// Which attachments of a revision the server stores compressed.
+    AttachmentEncodings,
+    /// All attachments of a revision, if a proxy may alter the GET for one of them.
+    AttachmentData,
+}
+
+impl Lookup {
+    /// Returns the query for `_bulk_get`, without the `?`. Those for attachments also suit the GET
+    /// of one revision.
+    pub fn query(self) -> &'static str {
+        match self {
+            Self::Preflight => "revs=true&r=1",
+            Self::MissingRevisions => LATEST_QUERY,
+            Self::UploadBases => "revs=true&att_encoding_info=true",
+            Self::AttachmentEncodings => "att_encoding_info=true",
+            Self::AttachmentData => INLINE_QUERY,
+        }
+    }
 }
 
 /// What a response says about one item.

@@ -122,6 +122,15 @@ impl Engine {
         Ok(())
     }
 
+    /// Returns the query for a lookup, without the `?`. Throws if the lookup is unknown.
+    #[wasm_bindgen(js_name = queryOf, unchecked_return_type = "string")]
+    pub fn query_of(
+        &self,
+        #[wasm_bindgen(unchecked_param_type = "Lookup")] lookup: &str,
+    ) -> Result<JsValue, JsError> {
+        Ok(convert::lookup_from_js(lookup)?.query().into())
+    }
+
     /// Parses a `multipart/mixed` response of `_bulk_get`. Rejects with what `host` has thrown, or
     /// with a string if the response is malformed.
     #[wasm_bindgen(js_name = readMultipart, unchecked_return_type = "Promise<void>")]

@@ -5,12 +5,6 @@ import { getProperty, getString, isArray, isArrayOf, isRecord, isString } from '
 import { descendsFrom } from './revisions.js';
 import type { BulkGetResult, BulkGetRow, Doc, RevisionRef } from './types.js';
 
-/**
- * Reads revisions with their histories from whichever replica responds first. It is also the first
- * request of the engine to CouchDB (src/wasm/http.rs), so both share a cached CORS preflight.
- */
-export const ONE_REPLICA_BULK_GET_PATH = '_bulk_get?revs=true&r=1';
-
 /** What a response says about one requested revision. */
 export type RevisionOutcome =
   /** With `latest=true`, `docs` may be the leaves that descend from the revision. */

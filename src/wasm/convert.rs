@@ -13,11 +13,10 @@ use serde::Serialize;
 use wasm_bindgen::prelude::*;
 
 use super::host::{self, HostFailure, HostStubs, ItemResult, JobSettings};
-use super::http::bulk_get_path;
 use crate::config::{DownloadLimits, JobConfig, Kind, Priority, ReadSettings};
 use crate::error::{ErrorClass, Failure, Health};
 use crate::multipart::AttachmentHeaders;
-use crate::request::{ItemIndex, Method, Outcome, Request, Stubs};
+use crate::request::{ItemIndex, Lookup, Method, Outcome, Request, Stubs};
 
 pub(super) fn config_from_js(settings: &JobSettings) -> Result<JobConfig, JsError> {
     let kind = match settings.kind().as_str() {
@@ -103,6 +102,17 @@ pub(super) fn health_from_js(health: &JsValue) -> Result<Health, JsError> {
     }
 }
 
+pub(super) fn lookup_from_js(name: &str) -> Result<Lookup, JsError> {
+    match name {
+        "preflight" => Ok(Lookup::Preflight),
+        "missingRevisions" => Ok(Lookup::MissingRevisions),
+        "uploadBases" => Ok(Lookup::UploadBases),
+        "attachmentEncodings" => Ok(Lookup::AttachmentEncodings),
+        "attachmentData" => Ok(Lookup::AttachmentData),
+        name => Err(unknown_name("lookup", name)),
+    }
+}
+
 /// Reads a size in bytes.
 pub(super) fn size_from_js(size: JsValue) -> u64 {
     size.as_f64().map_or(0, to_bytes)
@@ -163,7 +173,7 @@ pub(super) fn request_to_js(request: &Request) -> JsValue {
         method: request.method,
         items: &request.items,
         attachment: request.attachment,
-        bulk_get_path: bulk_get_path(request),
+        bulk_get_path: request.bulk_get_path(),
         timeout_ms: request.timeout.as_millis() as f64,
         max_response_bytes: request.max_response_bytes.map(|bytes| bytes as f64),
     })

@@ -21,6 +21,10 @@ export type RequestMethod =
   | 'write'
   | 'check';
 
+/** The purpose of a read that the host needs. `Lookup` in src/request.rs documents them. */
+export type Lookup =
+  'preflight' | 'missingRevisions' | 'uploadBases' | 'attachmentEncodings' | 'attachmentData';
+
 /** A request that the engine has planned. `Request` in src/request.rs documents it. */
 export interface RequestPlan {
   id: number;

@@ -3,6 +3,7 @@
 
 mod delivery;
 mod failures;
+mod queries;
 mod recovery;
 mod scheduling;
 mod support;

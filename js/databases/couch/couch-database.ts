@@ -25,7 +25,7 @@ import { primePreflight } from './documents/prime-preflight.js';
 import { openFeed } from './feed/open-feed.js';
 import { listPriorityDocs } from './feed/priority-rows.js';
 import { getLocalDoc, putLocalDoc } from './local-docs.js';
-import { postOnce } from './post-once.js';
+import { lookUp, postOnce } from './post-once.js';
 import { createServerDiff, postRevsDiff } from './revs-diff.js';
 import { Server, type ServerOptions } from './server/server.js';
 import { findLargeUploads } from './upload/large-uploads.js';
@@ -127,9 +127,7 @@ export class CouchDatabase extends Database {
   }
 
   readFromAllReplicas(docs: RevisionRef[], operation: string): Promise<unknown> {
-    const body = JSON.stringify({ docs });
-    const request = { operation, isOptional: true };
-    return postOnce(this.server, '_bulk_get?revs=true&latest=true', body, request);
+    return lookUp(this.server, 'missingRevisions', docs, { operation });
   }
 
   // As a target

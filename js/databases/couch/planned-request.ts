@@ -3,6 +3,7 @@ import type {
   Engine,
   EngineFetch,
   ItemResult,
+  Lookup,
   MultipartHost,
   RequestPlan,
 } from '../../../pkg/engine.js';
@@ -79,6 +80,11 @@ export class PlannedRequest<Item = unknown> {
   ): Promise<Record<string, unknown>> {
     const headers = { ...JSON_HEADERS, ...request.headers };
     return this.requestJson(path, { ...request, method: 'POST', body, headers });
+  }
+
+  /** Returns the query, without the `?`, for a lookup that is a step of this request. */
+  queryOf(lookup: Lookup): string {
+    return this.#parts.engine.queryOf(lookup);
   }
 
   /** @throws What `host` throws, or a string if the response is malformed. */

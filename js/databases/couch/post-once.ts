@@ -1,5 +1,8 @@
 // Sends a single small request through the planner, so that it waits while the server throttles.
+import type { Lookup } from '../../../pkg/engine.js';
+import { plannerOf } from '../../engine/planners.js';
 import type { RequestBody } from '../../http/types.js';
+import type { BulkGetEntry } from '../../protocol/types.js';
 import { Job } from './job.js';
 import type { JsonRequest, Server } from './server/server.js';
 
@@ -22,4 +25,15 @@ export async function postOnce(
   });
   await job.run([path]);
   return response;
+}
+
+/** Like {@link postOnce}, for an optional `_bulk_get` whose query the engine chooses. */
+export async function lookUp(
+  server: Server,
+  lookup: Lookup,
+  docs: BulkGetEntry[],
+  request: JsonRequest,
+): Promise<Record<string, unknown>> {
+  const path = `_bulk_get?${plannerOf(server.pouch).queryOf(lookup)}`;
+  return postOnce(server, path, JSON.stringify({ docs }), { ...request, isOptional: true });
 }

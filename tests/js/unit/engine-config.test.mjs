@@ -65,10 +65,11 @@ test('chooses the parameters for the server, and passes on the timeout', async (
   assert.deepEqual([plan.bulkGetPath, plan.timeoutMs], ['_bulk_get?revs=true&latest=true', 1234]);
 });
 
-test('rejects an unknown kind of job, and an unknown outcome', () => {
+test('rejects an unknown kind of job, lookup and outcome', () => {
   /** @type {any} */
   const engine = createEngine();
   assert.throws(() => engine.open({ ...SETTINGS, kind: 'reed' }, {}), /unknown kind of job: reed/);
+  assert.throws(() => engine.queryOf('everything'), /unknown lookup: everything/);
   const job = engine.open(SETTINGS, {});
   const results = [{ index: 0, outcome: 'lost' }];
   const report = () => engine.reportResults(job, 0, new Uint32Array(), results, 0);

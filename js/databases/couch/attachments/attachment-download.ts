@@ -4,6 +4,7 @@
 // altered the response, the revision is requested as JSON with all attachments inline.
 //
 // Response headers only save requests, because a proxy or CORS may hide any of them.
+import type { Lookup } from '../../../../pkg/engine.js';
 import {
   badShapeError,
   isLoginFailure,
@@ -42,11 +43,6 @@ import {
   receiveBase64,
   type ReceivedData,
 } from './integrity.js';
-
-/** With `att_encoding_info`, the response shows which digests are those of compressed data. */
-const ENCODING_QUERY = 'att_encoding_info=true';
-
-const INLINE_QUERY = `attachments=true&${ENCODING_QUERY}`;
 
 /** What the downloads of a revision's attachments share, for all of their tries. */
 export interface SharedResponses {
@@ -194,7 +190,7 @@ export class AttachmentDownload {
   /** Asks whether the server stores the attachment compressed. Returns false if that fails. */
   async #isStoredEncoded(name: string): Promise<boolean> {
     const shared = this.#shared;
-    shared.encodings ??= this.#readAttachments(ENCODING_QUERY);
+    shared.encodings ??= this.#readAttachments('attachmentEncodings');
     try {
       return (await shared.encodings)?.[name]?.encoding === 'gzip';
     } catch (error) {
@@ -225,7 +221,7 @@ export class AttachmentDownload {
   async #fetchInline(name: string, stub: Attachment, cacheBuster = ''): Promise<ReceivedData> {
     const shared = this.#shared;
     if (cacheBuster) shared.attachments = undefined;
-    shared.attachments ??= this.#readAttachments(INLINE_QUERY, cacheBuster).catch(
+    shared.attachments ??= this.#readAttachments('attachmentData', cacheBuster).catch(
       (error: unknown) => {
         shared.attachments = undefined;
         throw error;
@@ -238,7 +234,8 @@ export class AttachmentDownload {
     return receiveBase64(data, { ...stub, encoding, encoded_length });
   }
 
-  async #readAttachments(query: string, cacheBuster = ''): Promise<Doc['_attachments']> {
+  async #readAttachments(lookup: Lookup, cacheBuster = ''): Promise<Doc['_attachments']> {
+    const query = this.#options.planned.queryOf(lookup);
     const { _id: id, _rev: rev } = this.#doc;
     const row = hasSafeDocumentPath(id)
       ? await this.#getRevision(query, cacheBuster)

@@ -1,8 +1,7 @@
 // Lets a browser send the CORS preflight of `_bulk_get` while other requests are on their way.
 import { globals, isNodeBuild } from '../../../platform/environment.js';
-import { ONE_REPLICA_BULK_GET_PATH } from '../../../protocol/bulk-get.js';
 import { originOf } from '../../../util/url.js';
-import { postOnce } from '../post-once.js';
+import { lookUp } from '../post-once.js';
 import type { Server } from '../server/server.js';
 
 const OPERATION = 'Priming the preflight cache';
@@ -13,7 +12,6 @@ const OPERATION = 'Priming the preflight cache';
  */
 export function primePreflight(server: Server): void {
   if (isNodeBuild() || !globals.origin || originOf(server.baseUrl) === globals.origin) return;
-  const request = { operation: OPERATION, isOptional: true };
-  const response = postOnce(server, ONE_REPLICA_BULK_GET_PATH, '{"docs":[]}', request);
+  const response = lookUp(server, 'preflight', [], { operation: OPERATION });
   response.catch(server.log.ignoreFailureOf(OPERATION));
 }

@@ -19,7 +19,7 @@ import { totalStubBytes } from '../../common/attachment-stubs.js';
 import type { WriteRequest } from '../../common/transfer.js';
 import type { Server } from '../server/server.js';
 import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.js';
-import { postOnce } from '../post-once.js';
+import { lookUp } from '../post-once.js';
 
 const OPERATION = 'Looking up attachments';
 
@@ -142,10 +142,9 @@ function sharedWith(ancestor: Doc, attachments: NamedAttachment[]): NamedAttachm
 /** For an entry without `rev`, `_bulk_get` only returns leaves. */
 async function fetchLeaves(docs: Doc[], target: Server): Promise<Doc[]> {
   const ids = new Set(docs.map(({ _id }) => _id));
-  const body = JSON.stringify({ docs: Array.from(ids, (id) => ({ id })) });
-  const response = await postOnce(target, '_bulk_get?revs=true&att_encoding_info=true', body, {
+  const entries = Array.from(ids, (id) => ({ id }));
+  const response = await lookUp(target, 'uploadBases', entries, {
     operation: OPERATION,
-    isOptional: true,
     timeoutMs: LOOKUP_TIMEOUT_MS,
   });
   return parseBulkGetResults(response).flatMap((result) => docsOf(result.docs));
