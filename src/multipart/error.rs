@@ -6,6 +6,7 @@ use thiserror::Error;
 ///
 /// The usual way to recover is to discard everything after the last
 /// [`Event::DocumentEnd`](super::Event::DocumentEnd) and request the remaining documents again.
+/// The host gets the message, and logs it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Error)]
 #[non_exhaustive]
 pub enum MultipartError {
@@ -43,35 +44,4 @@ pub enum MultipartError {
     /// The caller passed a new chunk before it had polled all events from the previous one.
     #[error("received a chunk before all pending events were polled")]
     Undrained,
-}
-
-impl MultipartError {
-    /// Returns a stable identifier such as `multipart_truncated`, which is also passed to
-    /// JavaScript.
-    pub fn code(self) -> &'static str {
-        match self {
-            Self::ContentType => "multipart_content_type",
-            Self::Truncated => "multipart_truncated",
-            Self::HeaderTooLarge => "multipart_header_too_large",
-            Self::JsonTooLarge => "multipart_json_too_large",
-            Self::BadHeader => "multipart_bad_header",
-            Self::BadDelimiter => "multipart_bad_delimiter",
-            Self::LengthMismatch => "multipart_length_mismatch",
-            Self::UnexpectedPart => "multipart_unexpected_part",
-            Self::TooDeep => "multipart_too_deep",
-            Self::StrayBytes => "multipart_stray_bytes",
-            Self::Undrained => "multipart_undrained",
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::MultipartError::*;
-
-    #[test]
-    fn has_a_code_and_a_readable_message() {
-        assert_eq!(Truncated.code(), "multipart_truncated");
-        assert_eq!(Truncated.to_string(), "the multipart stream ended early");
-    }
 }

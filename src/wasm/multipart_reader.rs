@@ -19,7 +19,7 @@ struct MultipartReader {
     write_chunk: Option<Function>,
 }
 
-/// Reads a response to its end. The error is what the host has thrown, or the code of a
+/// Reads a response to its end. The error is what the host has thrown, or the message of a
 /// [`MultipartError`].
 pub(super) async fn read_multipart(host: MultipartHost, content_type: &str) -> Result<(), JsValue> {
     let mut parser = Parser::new(content_type)?;
@@ -45,7 +45,7 @@ pub(super) async fn read_multipart(host: MultipartHost, content_type: &str) -> R
 
 impl From<MultipartError> for JsValue {
     fn from(error: MultipartError) -> Self {
-        error.code().into()
+        error.to_string().into()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Malformed input. The parser must report the right error code, must not panic, and must produce
+//! Malformed input. The parser must report the right error, must not panic, and must produce
 //! the same output for any chunk sizes.
 //!
 //! The handwritten streams use `o` as the outer boundary and `i` as the inner boundary.
@@ -16,16 +16,16 @@ const CONTENT_TYPE: &str = "multipart/mixed; boundary=o";
 const JSON_HEADERS: &str = "Content-Type: application/json\r\n\r\n";
 const RELATED_HEADERS: &str = "Content-Type: multipart/related; boundary=i\r\n\r\n";
 
-/// Parses `stream` and returns its error code, or `None` if it is valid. Asserts that parsing byte
+/// Parses `stream` and returns its error, or `None` if it is valid. Asserts that parsing byte
 /// by byte gives the same output.
-fn error_code(stream: &str) -> Option<&'static str> {
+fn error_of(stream: &str) -> Option<MultipartError> {
     let output = parse(CONTENT_TYPE, [stream.as_bytes()]);
     assert_eq!(
         parse(CONTENT_TYPE, stream.as_bytes().chunks(1)),
         output,
         "{stream}"
     );
-    output.result.err().map(MultipartError::code)
+    output.result.err()
 }
 
 #[test]
@@ -37,10 +37,7 @@ fn rejects_a_response_without_a_multipart_type_and_boundary() {
         "multipart/mixed; boundary=\"\"",
     ] {
         let error = Parser::new(content_type).err();
-        assert_eq!(
-            error.map(MultipartError::code),
-            Some("multipart_content_type")
-        );
+        assert_eq!(error, Some(MultipartError::ContentType));
     }
 }
 
@@ -60,7 +57,11 @@ fn reports_a_stream_that_ends_early_as_truncated() {
             "\r\n--o\r\n{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--i\r\n\r\nab\r\n--o--\r\n"
         ),
     ] {
-        assert_eq!(error_code(&stream), Some("multipart_truncated"), "{stream}");
+        assert_eq!(
+            error_of(&stream),
+            Some(MultipartError::Truncated),
+            "{stream}"
+        );
     }
 }
 
@@ -72,38 +73,38 @@ fn rejects_an_incorrect_content_length() {
              Content-Length: {length}\r\n\r\nabc\r\n--i--\r\n--o--\r\n"
         )
     };
-    assert_eq!(error_code(&with_attachment_length("3")), None);
+    assert_eq!(error_of(&with_attachment_length("3")), None);
     for length in ["0", "1", "2", "4", "9"] {
         assert_eq!(
-            error_code(&with_attachment_length(length)),
-            Some("multipart_length_mismatch"),
+            error_of(&with_attachment_length(length)),
+            Some(MultipartError::LengthMismatch),
             "{length}"
         );
     }
     // A length that extends past the end of the stream looks like truncation.
     assert_eq!(
-        error_code(&with_attachment_length("99")),
-        Some("multipart_truncated")
+        error_of(&with_attachment_length("99")),
+        Some(MultipartError::Truncated)
     );
     assert_eq!(
-        error_code(&with_attachment_length("18446744073709551615")),
-        Some("multipart_truncated")
+        error_of(&with_attachment_length("18446744073709551615")),
+        Some(MultipartError::Truncated)
     );
     assert_eq!(
-        error_code(&with_attachment_length("18446744073709551616")),
-        Some("multipart_bad_header")
+        error_of(&with_attachment_length("18446744073709551616")),
+        Some(MultipartError::BadHeader)
     );
     // The same check applies to JSON parts.
     let with_json_length =
         |length| format!("\r\n--o\r\nContent-Length: {length}\r\n{JSON_HEADERS}{{}}\r\n--o--");
-    assert_eq!(error_code(&with_json_length(2)), None);
+    assert_eq!(error_of(&with_json_length(2)), None);
     assert_eq!(
-        error_code(&with_json_length(1)),
-        Some("multipart_length_mismatch")
+        error_of(&with_json_length(1)),
+        Some(MultipartError::LengthMismatch)
     );
     assert_eq!(
-        error_code(&with_json_length(4)),
-        Some("multipart_length_mismatch")
+        error_of(&with_json_length(4)),
+        Some(MultipartError::LengthMismatch)
     );
 }
 
@@ -117,16 +118,16 @@ fn rejects_parts_that_are_not_allowed_at_their_position() {
         format!("{RELATED_HEADERS}--i\r\nContent-Type: application/json; error=true\r\n\r\n{{}}"),
     ] {
         assert_eq!(
-            error_code(&format!("--o\r\n{part}\r\n--o--")),
-            Some("multipart_unexpected_part"),
+            error_of(&format!("--o\r\n{part}\r\n--o--")),
+            Some(MultipartError::UnexpectedPart),
             "{part}"
         );
     }
     assert_eq!(
-        error_code(&format!(
+        error_of(&format!(
             "--o\r\n{RELATED_HEADERS}--i\r\n{RELATED_HEADERS}--i"
         )),
-        Some("multipart_too_deep")
+        Some(MultipartError::TooDeep)
     );
 }
 
@@ -139,8 +140,8 @@ fn rejects_text_before_or_after_a_nested_multipart() {
         format!("{RELATED_HEADERS}--x\r\n{JSON_HEADERS}{{}}\r\n--i--\r\n--o--"),
     ] {
         assert_eq!(
-            error_code(&format!("--o\r\n{part}")),
-            Some("multipart_stray_bytes"),
+            error_of(&format!("--o\r\n{part}")),
+            Some(MultipartError::StrayBytes),
             "{part}"
         );
     }
@@ -151,8 +152,8 @@ fn rejects_unexpected_bytes_after_a_delimiter() {
     for suffix in ["x", "-x", "\n", "\rx", " x", "o\r\n"] {
         let stream = format!("\r\n--o\r\n{JSON_HEADERS}{{}}\r\n--o{suffix}");
         assert_eq!(
-            error_code(&stream),
-            Some("multipart_bad_delimiter"),
+            error_of(&stream),
+            Some(MultipartError::BadDelimiter),
             "{suffix:?}"
         );
     }
@@ -163,20 +164,20 @@ fn rejects_a_missing_invalid_or_reused_inner_boundary() {
     let with_parameters =
         |parameters: &str| format!("--o\r\nContent-Type: multipart/related{parameters}\r\n\r\n");
     assert_eq!(
-        error_code(&with_parameters("")),
-        Some("multipart_content_type")
+        error_of(&with_parameters("")),
+        Some(MultipartError::ContentType)
     );
     assert_eq!(
-        error_code(&with_parameters("; boundary=é")),
-        Some("multipart_content_type")
+        error_of(&with_parameters("; boundary=é")),
+        Some(MultipartError::ContentType)
     );
     assert_eq!(
-        error_code(&with_parameters("; boundary=\"i")),
-        Some("multipart_bad_header")
+        error_of(&with_parameters("; boundary=\"i")),
+        Some(MultipartError::BadHeader)
     );
     assert_eq!(
-        error_code(&with_parameters("; boundary=o")),
-        Some("multipart_bad_header")
+        error_of(&with_parameters("; boundary=o")),
+        Some(MultipartError::BadHeader)
     );
 }
 
@@ -188,18 +189,18 @@ fn handles_line_breaks_in_document_ids_and_filenames() {
             "--o\r\nX-Doc-Id: {id}\r\n{RELATED_HEADERS}--i\r\n{JSON_HEADERS}{{}}\r\n--i--\r\n--o--"
         )
     };
-    assert_eq!(error_code(&with_doc_id("a\nb")), None);
+    assert_eq!(error_of(&with_doc_id("a\nb")), None);
     assert_eq!(
-        error_code(&with_doc_id("a\r\nb")),
-        Some("multipart_bad_header")
+        error_of(&with_doc_id("a\r\nb")),
+        Some(MultipartError::BadHeader)
     );
     assert_eq!(
-        error_code(&with_doc_id("a\r\n\r\nb")),
-        Some("multipart_unexpected_part")
+        error_of(&with_doc_id("a\r\n\r\nb")),
+        Some(MultipartError::UnexpectedPart)
     );
     assert_eq!(
-        error_code(&with_doc_id("a\r\nContent-Type: application/json")),
-        Some("multipart_bad_header")
+        error_of(&with_doc_id("a\r\nContent-Type: application/json")),
+        Some(MultipartError::BadHeader)
     );
     let with_filename = |name: &str| {
         format!(
@@ -208,19 +209,19 @@ fn handles_line_breaks_in_document_ids_and_filenames() {
              Content-Length: 1\r\n\r\na\r\n--i--\r\n--o--"
         )
     };
-    assert_eq!(error_code(&with_filename("a\rb\nc\n\r")), None);
+    assert_eq!(error_of(&with_filename("a\rb\nc\n\r")), None);
     assert_eq!(
-        error_code(&with_filename("a\r\nb")),
-        Some("multipart_bad_header")
+        error_of(&with_filename("a\r\nb")),
+        Some(MultipartError::BadHeader)
     );
     assert_eq!(
-        error_code(&with_filename("a\"\r\n\r\n")),
+        error_of(&with_filename("a\"\r\n\r\n")),
         None,
         "the empty line ends the headers early, so the part extends to the next delimiter"
     );
     assert_eq!(
-        error_code(&with_filename("a\"\r\nContent-Length: 9\r\nx: ")),
-        Some("multipart_bad_header")
+        error_of(&with_filename("a\"\r\nContent-Length: 9\r\nx: ")),
+        Some(MultipartError::BadHeader)
     );
 }
 
@@ -278,7 +279,6 @@ fn rejects_a_new_chunk_while_events_are_queued() {
     let mut parser = Parser::new(CONTENT_TYPE).unwrap();
     parser.handle_chunk(b"--o--").unwrap();
     assert_eq!(parser.handle_chunk(b"x"), Err(MultipartError::Undrained));
-    assert_eq!(MultipartError::Undrained.code(), "multipart_undrained");
 }
 
 /// A random edit that corrupts a valid stream. Lengths are in bytes.
