@@ -4,8 +4,8 @@
 mod bandwidth;
 mod congestion;
 mod failed_items;
-mod features;
 mod latency;
+mod method_support;
 mod read_size;
 mod throttle;
 mod upload_size;
@@ -13,8 +13,8 @@ mod upload_size;
 use self::bandwidth::BandwidthEstimator;
 use self::congestion::Congestion;
 pub(crate) use self::failed_items::MAX_FAILED_ITEMS;
-use self::features::Features;
 use self::latency::LatencyEstimator;
+use self::method_support::MethodSupport;
 use self::read_size::ReadSizer;
 use self::throttle::Throttle;
 pub(crate) use self::upload_size::{UploadSample, UploadSizer};
@@ -29,7 +29,7 @@ pub(crate) struct Link {
     pub(crate) latency: LatencyEstimator,
     pub(crate) read_size: ReadSizer,
     pub(crate) throttle: Throttle,
-    pub(crate) features: Features,
+    pub(crate) methods: MethodSupport,
     // A byte of a diff costs the server much more time than one of a document.
     diff_size: UploadSizer,
     write_size: UploadSizer,

@@ -44,8 +44,8 @@ pub(super) fn choose_method(
         return Method::Attachment;
     };
     let is_available = stubs.allows_bulk
-        && link.features.is_available(Method::ReadLatest, now)
-        && link.features.is_available(preferred, now);
+        && link.methods.is_available(Method::ReadLatest, now)
+        && link.methods.is_available(preferred, now);
     let response_bytes = match preferred {
         Method::MultipartAttachments => {
             multipart_bytes(stubs).filter(|_| settings.allows_multipart)

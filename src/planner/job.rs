@@ -188,7 +188,7 @@ impl Job {
             .read_settings()
             .is_some_and(|settings| settings.is_couchdb);
         // An attachment that one replica lacks gets a GET, which waits for a quorum.
-        let has_one_replica = is_couchdb && link.features.is_available(Method::ReadOneReplica, now);
+        let has_one_replica = is_couchdb && link.methods.is_available(Method::ReadOneReplica, now);
         let request = Request {
             id: RequestId(self.state.request_count),
             method: batch.method,

@@ -29,18 +29,18 @@ pub(super) fn avoid_method(
     link: &mut Link,
     now: Timestamp,
 ) {
-    if !link.features.is_available(method, now) {
+    if !link.methods.is_available(method, now) {
         return;
     }
-    link.features.on_fallback(method, is_rejected, now);
-    if !link.features.is_available(method, now) {
+    link.methods.on_fallback(method, is_rejected, now);
+    if !link.methods.is_available(method, now) {
         job.commands.push_back(Command::Disable(method));
     }
 }
 
 /// Makes sure that the first waiting entry has a method that is available.
 pub(super) fn replace_disabled_methods(job: &mut JobState, link: &Link, now: Timestamp) {
-    let is_disabled = |entry: &Entry| !link.features.is_available(entry.method, now);
+    let is_disabled = |entry: &Entry| !link.methods.is_available(entry.method, now);
     while job.queue.waiting().next().is_some_and(is_disabled) {
         let disabled = job.queue.waiting().filter(|entry| is_disabled(entry));
         let keys: Vec<Key> = disabled.map(|entry| entry.key).collect();

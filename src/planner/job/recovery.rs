@@ -258,7 +258,7 @@ impl Recovery {
         }
         // If GETs fail too, `_bulk_get` was not the cause.
         if request.method() == Method::ReadSingle && self.fatal_item.is_some() {
-            link.features.enable(Method::ReadLatest);
+            link.methods.enable(Method::ReadLatest);
         }
     }
 

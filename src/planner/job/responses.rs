@@ -153,8 +153,8 @@ impl ResponseHandler<'_> {
         self.link
             .congestion_mut(kind)
             .on_success(duration < self.job.config.stall_timeout);
-        if self.link.features.is_available(request.method(), self.now) {
-            self.link.features.enable(request.method());
+        if self.link.methods.is_available(request.method(), self.now) {
+            self.link.methods.enable(request.method());
         }
         if request.method().is_read() {
             self.link

@@ -23,11 +23,11 @@ struct FailedMethod {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Features {
+pub(crate) struct MethodSupport {
     failed: Vec<FailedMethod>,
 }
 
-impl Features {
+impl MethodSupport {
     pub(crate) fn is_available(&self, method: Method, now: Timestamp) -> bool {
         let entry = self.failed.iter().find(|entry| entry.method == method);
         entry
