@@ -1,5 +1,8 @@
 //! Remembers which methods a server does not support, so that not every request has to find out.
 //! A failure may have another cause, but avoiding a method only costs time.
+//!
+//! This only covers each [`Method`] that has a fallback. The host remembers the optimizations that
+//! it chooses itself, such as compressed uploads, in `js/databases/couch/server/capabilities.ts`.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 // Remembers which optimized requests a server does not support, so that not every replication has
 // to find out again. Entries expire, because the server may be upgraded or a proxy reconfigured.
+//
+// This only covers what TypeScript chooses. The planner chooses among the forms of `_bulk_get`, and
+// remembers their failures itself (src/link/method_support.rs). No entry is in both.
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 
 /**
