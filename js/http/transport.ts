@@ -167,6 +167,6 @@ function sendWithGlobalFetch(
   const headers = new Headers(Array.from(init.headers));
   // A replacement expects a URL and options, as from PouchDB, but the engine passes a `Request`.
   if (callNativeFetch && !isGlobalFetchReplaced())
-    return callNativeFetch(url, init.method ?? 'GET', headers, init.body, init.signal);
+    return callNativeFetch(globalThis, url, init.method ?? 'GET', headers, init.body, init.signal);
   return fetch(url, { ...init, headers });
 }

@@ -45,8 +45,9 @@ export interface PartHeaders {
   contentLength: number | undefined;
 }
 
-/** Sends a GET or POST with the global `fetch`, and includes the user's cookies. */
+/** Sends a GET or POST with `scope.fetch`, and includes the user's cookies. */
 export type EngineFetch = (
+  scope: typeof globalThis,
   url: string,
   method: string,
   headers: Headers,
