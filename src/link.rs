@@ -8,6 +8,8 @@ mod latency;
 mod method_support;
 mod read_size;
 mod throttle;
+mod uplink;
+mod upload_limit;
 mod upload_size;
 
 use self::bandwidth::BandwidthEstimator;
@@ -17,7 +19,8 @@ use self::latency::LatencyEstimator;
 use self::method_support::MethodSupport;
 use self::read_size::ReadSizer;
 use self::throttle::Throttle;
-pub(crate) use self::upload_size::{UploadSample, UploadSizer};
+pub(crate) use self::uplink::UploadSample;
+use self::upload_size::UploadSizer;
 use crate::config::Kind;
 use crate::retry_policy::FAILURE_MEMORY;
 use crate::time::Timestamp;

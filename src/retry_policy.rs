@@ -14,6 +14,7 @@ use std::time::Duration;
 use crate::config::BUILTIN_BATCH_SIZE;
 use crate::error::{ErrorClass, Failure, Health};
 use crate::request::Method;
+use crate::time::scale;
 
 const UNAUTHORIZED: u16 = 401;
 const TOO_MANY_REQUESTS: u16 = 429;
@@ -204,14 +205,13 @@ impl FailedTry {
     }
 }
 
-/// Returns the exponential backoff after `failures` consecutive failures, in whole milliseconds.
+/// Returns the exponential backoff after `failures` consecutive failures.
 ///
 /// It doubles with each failure. `jitter`, a number from 0 to 1, lengthens it by up to half.
 pub(crate) fn retry_delay(failures: u32, jitter: f64) -> Duration {
     let doublings = failures.saturating_sub(1);
     let factor = f64::from(2_u32.saturating_pow(doublings)) * (1.0 + jitter / 2.0);
-    let delay_ms = INITIAL_RETRY_DELAY.as_millis() as f64 * factor;
-    Duration::from_millis(delay_ms as u64).min(MAX_RETRY_DELAY)
+    scale(INITIAL_RETRY_DELAY, factor).min(MAX_RETRY_DELAY)
 }
 
 /// The reason why a server asks for fewer requests.

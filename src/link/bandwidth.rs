@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::time::Timestamp;
+use crate::time::{Rate, Timestamp};
 
 /// Receiving time after which a sample is complete. It averages out the timing of single chunks.
 const SAMPLE_DURATION: Duration = Duration::from_millis(250);
@@ -17,12 +17,15 @@ const SLOWER_SAMPLE_WEIGHT: f64 = 0.3;
 /// A smaller response fits into a few packets, and does not show the speed of its connection.
 const MIN_RESPONSE_BYTES: u64 = 4_000;
 
+/// Stands in for a duration of zero, because the clock only has whole milliseconds.
+const MIN_DURATION: Duration = Duration::from_micros(100);
+
 /// A moving estimate of the download bandwidth.
 #[derive(Debug, Default)]
 pub(crate) struct BandwidthEstimator {
     /// `None` until the first sample is complete.
-    bytes_per_ms: Option<f64>,
-    connection_bytes_per_ms: Option<f64>,
+    rate: Option<Rate>,
+    connection_rate: Option<Rate>,
     sample_bytes: u64,
     sample_duration: Duration,
     /// Arrival time of the latest chunk, or `None` while no response is being received.
@@ -50,39 +53,34 @@ impl BandwidthEstimator {
 
     /// Returns how many bytes the link can transfer in `duration`, or `None` without an estimate.
     pub(crate) fn bytes_within(&self, duration: Duration) -> Option<u64> {
-        Some((self.bytes_per_ms? * duration.as_millis() as f64) as u64)
+        Some(self.rate?.bytes_within(duration))
     }
 
     /// Records that one response has delivered `bytes` in the `duration` since its first chunk.
     pub(crate) fn on_response(&mut self, bytes: u64, duration: Duration) {
         if bytes >= MIN_RESPONSE_BYTES {
-            self.connection_bytes_per_ms =
-                Some(update(self.connection_bytes_per_ms, bytes, duration));
+            self.connection_rate = Some(update(self.connection_rate, bytes, duration));
         }
     }
 
     /// Returns the speed of one response, or `None` without an estimate.
-    pub(crate) fn connection_bytes_per_ms(&self) -> Option<f64> {
-        self.connection_bytes_per_ms
+    pub(crate) fn connection_rate(&self) -> Option<Rate> {
+        self.connection_rate
     }
 
     fn finish_sample(&mut self) {
-        self.bytes_per_ms = Some(update(
-            self.bytes_per_ms,
-            self.sample_bytes,
-            self.sample_duration,
-        ));
+        self.rate = Some(update(self.rate, self.sample_bytes, self.sample_duration));
         self.sample_bytes = 0;
         self.sample_duration = Duration::ZERO;
     }
 }
 
-fn update(bytes_per_ms: Option<f64>, bytes: u64, duration: Duration) -> f64 {
-    // The clock only has whole milliseconds.
-    let sample = bytes as f64 / (duration.as_millis() as f64).max(0.1);
-    match bytes_per_ms {
+fn update(estimate: Option<Rate>, bytes: u64, duration: Duration) -> Rate {
+    let sample = Rate::of_transfer(bytes, duration.max(MIN_DURATION));
+    match estimate {
         Some(estimate) if sample < estimate => {
-            estimate + SLOWER_SAMPLE_WEIGHT * (sample - estimate)
+            let excess = estimate.bytes_per_sec() - sample.bytes_per_sec();
+            Rate::from_bytes_per_sec(estimate.bytes_per_sec() - SLOWER_SAMPLE_WEIGHT * excess)
         }
         _ => sample,
     }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crate::config::BUILTIN_BATCH_SIZE;
+use crate::time::scale;
 
 /// CouchDB builds the entire response before sending it.
 const MAX_DOCS: usize = 500;
@@ -25,7 +26,7 @@ const LIMIT_GROWTH_DIVISOR: usize = 16;
 #[derive(Debug)]
 pub(crate) struct ReadSizer {
     bytes_per_doc: Option<f64>,
-    ms_per_doc: Option<f64>,
+    time_per_doc: Option<Duration>,
     /// Failures lower this number of documents, and successes raise it again.
     limit: usize,
 }
@@ -34,7 +35,7 @@ impl Default for ReadSizer {
     fn default() -> Self {
         Self {
             bytes_per_doc: None,
-            ms_per_doc: None,
+            time_per_doc: None,
             limit: MAX_DOCS,
         }
     }
@@ -48,17 +49,15 @@ impl ReadSizer {
 
     /// Returns how long a request for `doc_count` documents takes, once that has been measured.
     pub(crate) fn expected_duration(&self, doc_count: usize) -> Option<Duration> {
-        Some(Duration::from_millis(
-            (self.ms_per_doc? * doc_count as f64) as u64,
-        ))
+        Some(scale(self.time_per_doc?, doc_count as f64))
     }
 
     /// Returns the most documents for a request that should take `target_duration`, including its
     /// upload and the server's work.
     pub(crate) fn max_docs(&self, target_duration: Duration, reads_in_flight: usize) -> usize {
         let untimed = UNTIMED_DOCS_STEP * (reads_in_flight + 1);
-        let within_duration = self.ms_per_doc.map_or(untimed, |ms_per_doc| {
-            (target_duration.as_millis() as f64 / ms_per_doc) as usize
+        let within_duration = self.time_per_doc.map_or(untimed, |time_per_doc| {
+            target_duration.div_duration_f64(time_per_doc) as usize
         });
         within_duration.max(BUILTIN_BATCH_SIZE).min(self.limit)
     }
@@ -75,8 +74,8 @@ impl ReadSizer {
     pub(crate) fn on_success(&mut self, doc_count: usize, duration: Duration) {
         self.limit = (self.limit + self.limit / LIMIT_GROWTH_DIVISOR + 1).min(MAX_DOCS);
         if doc_count >= MIN_TIMED_DOCS {
-            let sample = duration.as_millis() as f64 / doc_count as f64;
-            self.ms_per_doc = Some(smooth(self.ms_per_doc, sample));
+            let sample = duration / doc_count as u32;
+            self.time_per_doc = Some(smooth_duration(self.time_per_doc, sample));
         }
     }
 
@@ -99,5 +98,11 @@ impl ReadSizer {
 fn smooth(estimate: Option<f64>, sample: f64) -> f64 {
     estimate.map_or(sample, |estimate| {
         estimate + SMOOTHING_WEIGHT * (sample - estimate)
+    })
+}
+
+fn smooth_duration(estimate: Option<Duration>, sample: Duration) -> Duration {
+    estimate.map_or(sample, |estimate| {
+        scale(estimate, 1.0 - SMOOTHING_WEIGHT) + scale(sample, SMOOTHING_WEIGHT)
     })
 }

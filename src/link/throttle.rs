@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use crate::retry_policy::{MAX_RETRY_DELAY, ThrottleCause};
-use crate::time::Timestamp;
+use crate::time::{Timestamp, scale};
 
 /// The pause after a throttled response without `Retry-After`. Its own job backs off for longer.
 const DEFAULT_PAUSE: Duration = Duration::from_millis(250);
 
-/// Pacing ends once the time between requests is below this, in milliseconds.
-const MIN_REQUEST_INTERVAL_MS: f64 = 10.0;
+/// Pacing ends once the time between requests is below this.
+const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Minimum time between requests after the first throttled response, in milliseconds. It limits
+/// Minimum time between requests after the first throttled response. It limits
 /// the rate to eight requests per second, and doubles with each further throttled response.
-const INITIAL_REQUEST_INTERVAL_MS: f64 = 125.0;
+const INITIAL_REQUEST_INTERVAL: Duration = Duration::from_millis(125);
 
-/// Upper bound for the enforced time between requests, in milliseconds.
-const MAX_REQUEST_INTERVAL_MS: f64 = 2_000.0;
+/// Upper bound for the enforced time between requests.
+const MAX_REQUEST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Factor by which each success shortens the time between requests after a rate limit. It is close
 /// to 1 because the limit stays in force.
@@ -30,8 +30,8 @@ const INTERVAL_DECAY_AFTER_OUTAGE: f64 = 0.5;
 #[derive(Debug)]
 struct Pacing {
     /// Minimum time between two requests.
-    interval_ms: f64,
-    /// Factor that each success applies to `interval_ms`.
+    interval: Duration,
+    /// Factor that each success applies to `interval`.
     decay: f64,
 }
 
@@ -52,9 +52,7 @@ impl Throttle {
     /// sending one at `now`.
     pub(crate) fn blocked_until(&self, now: Timestamp) -> Option<Timestamp> {
         let paced_until = match (&self.pacing, self.last_sent_at) {
-            (Some(pacing), Some(sent_at)) => {
-                Some(sent_at + Duration::from_millis(pacing.interval_ms as u64))
-            }
+            (Some(pacing), Some(sent_at)) => Some(sent_at + pacing.interval),
             _ => None,
         };
         self.paused_until
@@ -74,10 +72,10 @@ impl Throttle {
     /// Records a successful request, which relaxes the pacing.
     pub(crate) fn on_success(&mut self) {
         if let Some(pacing) = &mut self.pacing {
-            pacing.interval_ms *= pacing.decay;
+            pacing.interval = scale(pacing.interval, pacing.decay);
         }
         self.pacing
-            .take_if(|pacing| pacing.interval_ms < MIN_REQUEST_INTERVAL_MS);
+            .take_if(|pacing| pacing.interval < MIN_REQUEST_INTERVAL);
     }
 
     /// Records a throttled request, which pauses all requests and paces later ones.
@@ -97,17 +95,16 @@ impl Throttle {
     }
 
     fn tighten_pacing(&mut self, cause: ThrottleCause) {
-        let interval_ms = self
+        let interval = self
             .pacing
             .as_ref()
-            .map_or(INITIAL_REQUEST_INTERVAL_MS, |pacing| {
-                (pacing.interval_ms * 2.0)
-                    .clamp(INITIAL_REQUEST_INTERVAL_MS, MAX_REQUEST_INTERVAL_MS)
+            .map_or(INITIAL_REQUEST_INTERVAL, |pacing| {
+                (pacing.interval * 2).clamp(INITIAL_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL)
             });
         let decay = match cause {
             ThrottleCause::RateLimit => INTERVAL_DECAY_AFTER_RATE_LIMIT,
             ThrottleCause::Outage => INTERVAL_DECAY_AFTER_OUTAGE,
         };
-        self.pacing = Some(Pacing { interval_ms, decay });
+        self.pacing = Some(Pacing { interval, decay });
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::config::{DEFAULT_CONCURRENCY, DownloadLimits, JobConfig, Kind};
 use crate::link::Link;
 use crate::request::{Method, Stubs};
-use crate::time::Timestamp;
+use crate::time::{Timestamp, scale};
 
 /// Above this size, a request of its own adds little to the transfer of an attachment.
 pub(super) const LARGE_ATTACHMENT_BYTES: u64 = 256 * 1024;
@@ -21,7 +21,7 @@ const MAX_INLINE_BYTES: f64 = 64_000.0;
 const GET_HEADER_BYTES: f64 = 600.0;
 
 /// The time that the client and the server spend on a GET.
-const GET_PROCESSING_MS: f64 = 2.0;
+const GET_PROCESSING_TIME: Duration = Duration::from_millis(2);
 
 /// Text typically loses this share of its size when it is compressed.
 const COMPRESSION_SAVING: f64 = 2.0 / 3.0;
@@ -92,7 +92,7 @@ fn beats_gets(
     round_trip: Duration,
     link: &Link,
 ) -> bool {
-    let Some(bytes_per_ms) = link.bandwidth.connection_bytes_per_ms() else {
+    let Some(rate) = link.bandwidth.connection_rate() else {
         return true;
     };
     let get_count = stubs.sizes.len() as f64;
@@ -102,7 +102,7 @@ fn beats_gets(
 
     let extra_on_shared_link = bulk_bytes - get_bytes;
     let extra_per_connection = bulk_bytes / bulk_connections - get_bytes / get_connections;
-    let extra_ms = extra_on_shared_link.max(extra_per_connection) / bytes_per_ms;
-    let ms_per_get = GET_PROCESSING_MS + round_trip.as_millis() as f64 / get_connections;
-    extra_ms <= get_count * ms_per_get
+    let extra_bytes = extra_on_shared_link.max(extra_per_connection);
+    let time_per_get = GET_PROCESSING_TIME + scale(round_trip, 1.0 / get_connections);
+    extra_bytes <= rate.bytes_within(scale(time_per_get, get_count)) as f64
 }

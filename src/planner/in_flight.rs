@@ -123,9 +123,9 @@ impl InFlight {
 
     pub(super) fn upload_sample(&self, now: Timestamp) -> UploadSample {
         UploadSample {
-            bytes: self.known_bytes as f64,
+            bytes: self.known_bytes,
             item_count: self.item_count(),
-            duration_ms: self.elapsed(now).as_millis() as f64,
+            duration: self.elapsed(now),
         }
     }
 

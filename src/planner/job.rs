@@ -27,10 +27,10 @@ use super::queue::{Entry, State};
 use crate::config::{BUILTIN_BATCH_SIZE, JobConfig, Kind, Priority};
 use crate::link::Link;
 use crate::request::{Method, Request, RequestId};
-use crate::time::Timestamp;
+use crate::time::{Rate, Timestamp};
 
 /// The slowest transfer (64 kbit/s) that timeouts allow for if progress cannot be observed.
-const MIN_BYTES_PER_MS: u64 = 8;
+const MIN_RATE: Rate = Rate::from_bytes_per_sec(8_000.0);
 
 /// Extends the timeout of single items after one has timed out. It may be a very large document.
 const EXTENDED_TIMEOUT_FACTOR: u32 = 8;
@@ -213,8 +213,7 @@ impl Job {
     /// Several items are split after a timeout. A single one cannot be, so it gets more time.
     fn timeout_for(&self, batch: &Batch, link: &Link) -> Duration {
         let stall_timeout = self.state.config.stall_timeout;
-        let slowest_transfer =
-            stall_timeout + Duration::from_millis(batch.bytes / MIN_BYTES_PER_MS);
+        let slowest_transfer = stall_timeout + MIN_RATE.duration_of(batch.bytes);
         if batch.keys.len() > 1 || batch.method.is_bulk_attachments() {
             // The uplink may have become slower, and PouchDB would not abort an upload of this size.
             let is_builtin_upload =
