@@ -34,7 +34,9 @@ inEachBrowser((browser) => {
       const damage = damagePhoto(couch);
       const tab = await openTab(t, browser);
       const call = (command, ...args) =>
-        isInWorker ? tab.call('callInWorker', command, args) : tab.call(command, ...args);
+        isInWorker
+          ? tab.call('callInWorker', 'dedicated', command, args)
+          : tab.call(command, ...args);
       await call('open', 'plugin', 'indexeddb');
 
       await call('replicate', 'plugin', 'pull', url);

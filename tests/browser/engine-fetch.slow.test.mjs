@@ -1,5 +1,5 @@
 // In a browser, the engine calls the global `fetch` itself. Tests that its requests wait for the
-// lockout guard and for the connection probe.
+// lockout guard and for the connection probe, and that unusual globals do not stop a replication.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -134,5 +134,33 @@ inEachBrowser((browser) => {
     assert.ok(laterRequests.length > 0, 'the pull should need another request');
     const duringProbe = laterRequests.filter(({ id }) => id < tries.at(-1).id);
     assert.equal(duringProbe.length, 0, `${duringProbe.length} requests during the probe`);
+  });
+
+  test(`${browser.name}: the engine calls fetch if a script has overwritten self`, async (t) => {
+    const { url } = await setupServer(t, { docs: 1 });
+    const tab = await openTab(t, browser);
+    await tab.page.evaluate('self = { indexedDB, IDBKeyRange }; undefined');
+    await warmUp(tab, url, 'withWasm');
+  });
+
+  test(`${browser.name}: a sync continues without the engine if fetch throws instead of rejecting`, async (t) => {
+    const { database, url } = await setupServer(t, { docs: 20 });
+    const tab = await openTab(t, browser);
+    await tab.page.evaluate(() => {
+      const nativeFetch = fetch;
+      const fetchWithoutRequests = (input, init) => {
+        if (input instanceof Request) throw new TypeError('expected a URL');
+        return nativeFetch(input, init);
+      };
+      globalThis.fetch = Object.assign(fetchWithoutRequests, { polyfill: true });
+    });
+    await tab.call('open', 'plugin', 'indexeddb');
+    await tab.call('bulkDocs', 'plugin', makeDocs(5, 100));
+
+    const { error } = await tab.call('replicate', 'plugin', 'sync', url);
+
+    assert.ifError(error);
+    assert.equal(database.docs.size, 25);
+    assert.equal(await tab.call('docCount', 'plugin'), 25);
   });
 });

@@ -306,25 +306,29 @@ inEachBrowser((browser) => {
     );
   });
 
-  test(`${browser.name}: replicates with WebAssembly in a worker`, async (t) => {
-    const { database, url } = await setupServer(t, { docs: 300 });
-    const tab = await openTab(t, browser);
-    /**
-     * @param {string} command
-     * @param {unknown[]} args
-     */
-    const callInWorker = (command, ...args) => tab.call('callInWorker', command, args);
+  for (const kind of ['dedicated', 'shared', 'service']) {
+    test(`${browser.name}: replicates with WebAssembly in a ${kind} worker`, async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: 300 });
+      const tab = await openTab(t, browser);
+      /**
+       * @param {string} command
+       * @param {unknown[]} args
+       */
+      const callInWorker = (command, ...args) => tab.call('callInWorker', kind, command, args);
 
-    await callInWorker('open', 'plugin', ADAPTER);
-    const { result, withoutEngine } = await callInWorker('replicate', 'plugin', 'pull', url);
-    assert.deepEqual([result.docs_written, withoutEngine], [300, null]);
-    const docs = await callInWorker('snapshot', 'plugin');
-    assertSameDatabase(
-      takeServerSnapshot(database),
-      { docs: new Map(docs) },
-      'the server and the worker',
-    );
-  });
+      await callInWorker('watchRequestObjects');
+      await callInWorker('open', 'plugin', ADAPTER);
+      const { result, withoutEngine } = await callInWorker('replicate', 'plugin', 'pull', url);
+      assert.deepEqual([result.docs_written, withoutEngine], [300, null]);
+      assert.equal(await callInWorker('requestObjectCount'), couch.countRequests(/_bulk_get/));
+      const docs = await callInWorker('snapshot', 'plugin');
+      assertSameDatabase(
+        takeServerSnapshot(database),
+        { docs: new Map(docs) },
+        'the server and the worker',
+      );
+    });
+  }
 
   test(`${browser.name}: syncs and warns once if the Content-Security-Policy blocks WebAssembly`, async (t) => {
     const { couch, database, url } = await setupServer(t, { docs: 340 });

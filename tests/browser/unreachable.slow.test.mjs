@@ -114,7 +114,10 @@ inEachBrowser((browser) => {
         assert.match(reason.message, new RegExp(`origins = ${origin}, credentials = true`));
       }
       assert.ok(couch.findRequests(/^GET/).length <= 3);
-      assert.deepEqual(await tab.call('callInWorker', 'whyUnreachable', [url, options]), reason);
+      assert.deepEqual(
+        await tab.call('callInWorker', 'dedicated', 'whyUnreachable', [url, options]),
+        reason,
+      );
     }
 
     // No server listens on port 2. The port of a stopped server could be reused by another test.

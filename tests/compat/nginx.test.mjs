@@ -51,7 +51,7 @@ for (const [mode, useWasm] of WASM_MODES) {
   test(`replicates over TLS, ${mode}`, { skip }, async (t) => {
     const nginx = await startNginx(t, { ...baseOptions, tls: true });
     const client = createProcessClient(process.execPath, {
-      NODE_EXTRA_CA_CERTS: nginx.certificateFile,
+      env: { NODE_EXTRA_CA_CERTS: nginx.certificateFile },
     });
     await assertRoundTrip(t, { client, useWasm, serverUrl: nginx.url });
   });

@@ -3,30 +3,62 @@
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
-import { assertRoundTrip, createProcessClient, WASM_MODES } from './support/round-trip.mjs';
+import {
+  assertRoundTrip,
+  createProcessClient,
+  SMALL_DOCS,
+  WASM_MODES,
+} from './support/round-trip.mjs';
 import { optionalTool } from './support/tools.mjs';
 
-/** The two newest LTS lines of Node, and Bun. */
+/** PouchDB's Node build has a `fetch` of its own. Its browser build uses the runtime's. */
+const BOTH_BUILDS = ['node', 'browser'];
+
+/** The two newest LTS lines of Node, Bun and Deno. */
 const RUNTIMES = [
   { condaPackage: 'nodejs', version: '24', executable: 'node' },
   { condaPackage: 'nodejs', version: '26', executable: 'node' },
-  { condaPackage: 'bun', version: '1.3', executable: 'bun' },
+  { condaPackage: 'bun', version: '1.3', executable: 'bun', builds: BOTH_BUILDS },
+  {
+    condaPackage: 'deno',
+    version: '2',
+    executable: 'deno',
+    args: ['run', '--allow-all'],
+    builds: BOTH_BUILDS,
+  },
 ];
+
+/**
+ * Whether PouchDB itself fails. Its browser build needs `FileReader`, which Bun lacks. In Deno,
+ * `getAttachment` of its Node build throws, which only the engine's own requests avoid.
+ *
+ * @param {string} executable
+ * @param {string} build
+ * @param {boolean} useWasm
+ */
+function failsWithAttachments(executable, build, useWasm) {
+  if (executable === 'bun') return build === 'browser';
+  return executable === 'deno' && build === 'node' && !useWasm;
+}
 
 // Install all runtimes before defining any test. Otherwise the tests defined so far could finish
 // during an installation, and the global `after` hook in tests/couchdb/support/server.mjs would
 // stop CouchDB too early.
 const installations = [];
-for (const { condaPackage, version, executable } of RUNTIMES) {
+for (const { condaPackage, version, ...runtime } of RUNTIMES) {
   const { tool: installDir, skip } = await optionalTool(installCondaPackage(condaPackage, version));
-  installations.push({ executable, version, installDir, skip });
+  installations.push({ ...runtime, version, installDir, skip });
 }
 
-for (const { executable, version, installDir, skip } of installations) {
-  for (const [mode, useWasm] of WASM_MODES) {
-    test(`replicates in ${executable} ${version}, ${mode}`, { skip }, async (t) => {
-      const client = createProcessClient(join(installDir, 'bin', executable));
-      await assertRoundTrip(t, { client, useWasm });
-    });
+for (const { executable, args, builds = ['node'], version, installDir, skip } of installations) {
+  for (const build of builds) {
+    for (const [mode, useWasm] of WASM_MODES) {
+      const title = `replicates in ${executable} ${version}, with PouchDB's ${build} build, ${mode}`;
+      test(title, { skip }, async (t) => {
+        const client = createProcessClient(join(installDir, 'bin', executable), { args, build });
+        const docs = failsWithAttachments(executable, build, useWasm) ? SMALL_DOCS : undefined;
+        await assertRoundTrip(t, { client, useWasm, docs });
+      });
+    }
   }
 }

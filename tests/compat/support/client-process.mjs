@@ -1,11 +1,22 @@
 // The entry point of a client process. It reads job.json from the working directory, runs the round
-// trip in client.mjs, and writes the result to result.json.
+// trip in client.mjs, and writes the result to result.json. Its argument names PouchDB's build.
 
 import { readFileSync, writeFileSync } from 'node:fs';
-import PouchDB from 'pouchdb';
+import { createRequire } from 'node:module';
+import process from 'node:process';
 import fastSync from '../../../dist/index.js';
 import { runRoundTrip } from './client.mjs';
 
+const require = createRequire(import.meta.url);
+
+function loadBrowserBuild() {
+  // The script of the memory adapter installs itself into this global.
+  globalThis.PouchDB = require('pouchdb/dist/pouchdb.js');
+  require('pouchdb/dist/pouchdb.memory.js');
+  return globalThis.PouchDB;
+}
+
+const PouchDB = process.argv[2] === 'browser' ? loadBrowserBuild() : require('pouchdb');
 const job = JSON.parse(readFileSync('job.json', 'utf8'));
 const result = await runRoundTrip(PouchDB, fastSync, job);
 writeFileSync('result.json', JSON.stringify(result));

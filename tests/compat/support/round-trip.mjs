@@ -120,19 +120,23 @@ function assertSameLeaves(actual, expected) {
 }
 
 /**
- * Returns a client that runs in a child process and uses LevelDB. The process must exit on its own,
- * so a leaked timer or socket fails the test.
+ * Returns a client that runs in a child process. The process must exit on its own, so a leaked timer
+ * or socket fails the test.
  *
- * @param {string} executable - Path of Node or Bun.
- * @param {Record<string, string>} [env] - Additional environment variables.
+ * @param {string} executable - Path of Node, Bun or Deno.
+ * @param {object} [options]
+ * @param {string[]} [options.args] - The arguments before the script.
+ * @param {string} [options.build] - PouchDB's `node` build with LevelDB, or its `browser` build with
+ *   the memory adapter.
+ * @param {Record<string, string>} [options.env] - Additional environment variables.
  * @returns {Client}
  */
-export function createProcessClient(executable, env) {
+export function createProcessClient(executable, { args = [], build = 'node', env } = {}) {
   return async (job) => {
     const cwd = await mkdtemp(join(tmpdir(), 'fast-sync-client-'));
     try {
       await writeFile(join(cwd, 'job.json'), JSON.stringify(job));
-      await promisify(execFile)(executable, [CLIENT_SCRIPT], {
+      await promisify(execFile)(executable, [...args, CLIENT_SCRIPT, build], {
         cwd,
         env: { ...process.env, ...env },
         timeout: CLIENT_TIMEOUT_MS,
