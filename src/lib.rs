@@ -13,6 +13,25 @@
 //! The JavaScript code that embeds the engine is called the *host*. It stores IDs, bodies and
 //! errors. The planner only knows the [index](request::ItemIndex) and the size of each item.
 //!
+//! # What remains in the host
+//!
+//! The engine chooses the [query](request) of every `_bulk_get` of a replication. The host decides:
+//!
+//! - everything about the feed, checkpoints, information about the server, and the batches that
+//!   become jobs;
+//! - what depends on the contents of documents: request bodies, stubs and compression in an upload,
+//!   and when a [lookup](request::Lookup) or another [check](config::Kind::Check) is needed;
+//! - the steps within the request for one attachment: its path, `Range`, and another download of
+//!   damaged data;
+//! - the path and query of requests other than `_bulk_get`, and the query of the app's own
+//!   `bulkGet()`;
+//! - every request of a replication without the engine.
+//!
+//! The host's HTTP client adds the URL, credentials and timeouts, and reads the responses. The
+//! engine calls the global `fetch` for each planned request, through web-sys. The host sends the
+//! request itself if it has to use the app's `fetch`, that of PouchDB's Node build, or a global one
+//! that is implemented in JavaScript, as Deno's is.
+//!
 //! # Example
 //!
 //! ```
