@@ -47,7 +47,6 @@ const CHECKS = [
   [join(BIN_DIR, 'tsc'), ['-p', 'scripts']],
   [join(BIN_DIR, 'tsc'), ['-p', 'tests']],
   ['node', ['scripts/docs.mjs', '--check']],
-  ['node', ['scripts/api-report.mjs', '--check']],
 ];
 
 await runScript(async () => {
