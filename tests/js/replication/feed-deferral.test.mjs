@@ -108,5 +108,8 @@ for (const [device, docs] of Object.entries({ 'a new': [], 'a used': [{ _id: 'ea
     await Promise.all([db.put({ _id: 'edit' }), waitForEvent(sync, 'paused')]);
 
     assert.ok(database.docs.has('edit'));
+    // Otherwise the server stops first, and the sync fails after the test.
+    sync.cancel();
+    await sync;
   });
 }
