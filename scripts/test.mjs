@@ -14,8 +14,7 @@ import {
 import { writeFileIfChanged } from './lib/files.mjs';
 import { CliError, printBold, root, runScript } from './lib/run.mjs';
 import { ensureRust } from './lib/setup.mjs';
-import { describeCounts, omitPassedTests, summarize } from './lib/test-report.mjs';
-import { runWithWatchdog } from './lib/watchdog.mjs';
+import { describeCounts, runAndReport, summarize } from './lib/test-report.mjs';
 
 /**
  * Number of test files that run at the same time. Two run per core, because tests often wait for
@@ -193,11 +192,12 @@ async function runSuite(suite, signal) {
   try {
     const command = isTestFile(suite) ? nodeTest([suite]) : await SUITES[suite]();
     signal.throwIfAborted();
-    const { hasPassed, output } = await runWithWatchdog(command, signal);
+    const { hasPassed, output, report } = await runAndReport(command, signal);
     writeFileIfChanged(join(LOG_DIR, `${basename(suite)}.log`), output);
-    if (!hasPassed) return { status: 'FAILED', details: omitPassedTests(output) };
+    if (!hasPassed) return { status: 'FAILED', details: (report?.details ?? output).trim() };
     const seconds = Math.round(process.uptime() - startSeconds);
-    return { status: 'passed', details: `in ${seconds} s ${describeCounts(output)}` };
+    const counts = report ? ` ${describeCounts(report)}` : '';
+    return { status: 'passed', details: `in ${seconds} s${counts}` };
   } catch (error) {
     const isUnavailable =
       error instanceof BrowserUnavailableError || error instanceof CouchDBUnavailableError;
@@ -215,12 +215,7 @@ async function runSuite(suite, signal) {
  * @returns {Command}
  */
 function nodeTest(files, env, concurrency = CONCURRENCY) {
-  const flags = [
-    '--test',
-    '--test-reporter=spec',
-    `--test-concurrency=${concurrency}`,
-    `--import=${PRELOAD_URL}`,
-  ];
+  const flags = ['--test', `--test-concurrency=${concurrency}`, `--import=${PRELOAD_URL}`];
   return { executable: process.execPath, args: [...flags, ...files], env };
 }
 

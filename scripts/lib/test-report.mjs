@@ -1,34 +1,61 @@
-// Shortens the output of `node --test` and `cargo test` to what a contributor needs to see.
-import { stripVTControlCharacters } from 'node:util';
+// Collects the results of the test suites, and describes them in a few lines.
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { runWithWatchdog } from './watchdog.mjs';
 
-/** Matches the number of passed tests of Node, and that of each of Cargo's test programs. */
-const PASSED_COUNT_PATTERN = /(?<=^ℹ pass |^test result: ok\. )\d+/gm;
-
-const SKIPPED_COUNT_PATTERN = /(?<=^ℹ skipped )\d+/gm;
-
-/** Matches the lines of Node's spec reporter for a passed or skipped test, and for a group. */
-const UNREMARKABLE_LINE_PATTERN = /^ *[✔﹣▶] .*\n/gm;
+const REPORTER_URL = new URL('./test-reporter.mjs', import.meta.url);
 
 /** @typedef {'passed' | 'FAILED' | 'SKIPPED'} SuiteStatus */
+/** @typedef {import('./test-reporter.mjs').TestReport} TestReport */
 
 /**
- * @param {string} output The output of a suite that has passed.
- * @returns {string} Such as `(120 tests, 2 skipped)`, or nothing if the output has no counts.
+ * Runs the command of a suite.
+ *
+ * @param {import('./watchdog.mjs').Command} command
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ hasPassed: boolean, output: string, report?: TestReport }>} There is only a
+ *   report if the command is `node --test`, and has run to its end.
  */
-export function describeCounts(output) {
-  const passedCount = sumMatches(output, PASSED_COUNT_PATTERN);
-  const skippedCount = sumMatches(output, SKIPPED_COUNT_PATTERN);
-  if (skippedCount > 0) return `(${passedCount} tests, ${skippedCount} skipped)`;
-  return passedCount > 0 ? `(${passedCount} tests)` : '';
+export async function runAndReport(command, signal) {
+  if (command.args[0] !== '--test') return runWithWatchdog(command, signal);
+
+  const directory = mkdtempSync(join(tmpdir(), 'fast-sync-report-'));
+  const reportFile = join(directory, 'report.json');
+  const reporterFlags = [
+    '--test-reporter=spec',
+    '--test-reporter-destination=stdout',
+    `--test-reporter=${REPORTER_URL}`,
+    `--test-reporter-destination=${reportFile}`,
+  ];
+  try {
+    const args = [...reporterFlags, ...command.args];
+    const { hasPassed, wasInterrupted, output } = await runWithWatchdog(
+      { ...command, args },
+      signal,
+    );
+    return { hasPassed, output, report: wasInterrupted ? undefined : readReport(reportFile) };
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
 }
 
 /**
- * Keeps the failures, and whatever the tests have printed, such as the error of a crashed file.
- *
- * @param {string} output
+ * @param {string} file
+ * @returns {TestReport | undefined} Nothing if Node's test runner has crashed before writing it.
  */
-export function omitPassedTests(output) {
-  return stripVTControlCharacters(output).replace(UNREMARKABLE_LINE_PATTERN, '').trim();
+function readReport(file) {
+  const json = existsSync(file) ? readFileSync(file, 'utf8') : '';
+  return json === '' ? undefined : JSON.parse(json);
+}
+
+/**
+ * @param {TestReport} report
+ * @returns {string} Such as `(120 tests, 2 skipped)`.
+ */
+export function describeCounts({ passedCount, skippedCount }) {
+  if (skippedCount > 0) return `(${passedCount} tests, ${skippedCount} skipped)`;
+  return `(${passedCount} tests)`;
 }
 
 /**
@@ -50,13 +77,4 @@ export function summarize(statusBySuite, seconds) {
     if (names.length > 0) sentences.push(`${status}: ${names.join(', ')}.`);
   }
   return sentences.join(' ');
-}
-
-/**
- * @param {string} output
- * @param {RegExp} pattern
- */
-function sumMatches(output, pattern) {
-  const counts = stripVTControlCharacters(output).match(pattern) ?? [];
-  return counts.map(Number).reduce((sum, count) => sum + count, 0);
 }

@@ -29,7 +29,8 @@ const HAS_PROCESS_GROUPS = process.platform !== 'win32';
  *
  * @param {Command} command
  * @param {AbortSignal} signal Interrupts the command.
- * @returns {Promise<{ hasPassed: boolean, output: string }>} `output` has stdout and stderr.
+ * @returns {Promise<{ hasPassed: boolean, wasInterrupted: boolean, output: string }>} `output` has
+ *   stdout and stderr.
  */
 export async function runWithWatchdog({ executable, args, env }, signal) {
   const child = spawn(executable, args, {
@@ -61,7 +62,8 @@ export async function runWithWatchdog({ executable, args, env }, signal) {
   try {
     const [exitCode] = await once(child, 'close');
     await interruption;
-    return { hasPassed: exitCode === 0 && !interruption, output };
+    const wasInterrupted = interruption !== undefined;
+    return { hasPassed: exitCode === 0 && !wasInterrupted, wasInterrupted, output };
   } finally {
     clearTimeout(watchdog);
     signal.removeEventListener('abort', interrupt);

@@ -40,7 +40,7 @@ test('prints failures and crashes, and skips no suite in CI', (t) => {
   const crashingFile = createTestFile(t, `import 'no-such-package';`);
   const { status, stdout } = runTests(['firefox', failingFile, crashingFile], { CI: 'true' });
   assert.equal(status, 1);
-  assert.match(stdout, /SyntaxError/);
+  assert.match(stdout, /✖ fails \(.+sample\.test\.mjs:3\)\nSyntaxError/);
   assert.match(stdout, /Cannot find package 'no-such-package'/);
   assert.doesNotMatch(stdout, /all is well/);
   assert.match(stdout, /\n0 of 3 suites passed in \d+ s\. FAILED: firefox, .+\n$/);
