@@ -14,6 +14,8 @@ import { collectEvents, startReplication } from './helpers.mjs';
 
 const { withWasm } = getPouchVariants(9);
 
+const BATCH_SIZE = 5;
+
 const WRITE_DURATION_MS = 20;
 
 /** Longer than any request of a replication that has ended may take. */
@@ -43,13 +45,13 @@ async function listLateWrites(replication, writes) {
 }
 
 async function setup(t, direction, options) {
-  const { couch, url } = await setupServer(t, { docs: 60 });
+  const { couch, url } = await setupServer(t, { docs: 3 * BATCH_SIZE });
   const when = { path: /_local|_revs_diff|_bulk_docs/ };
   const latency = couch.faults.add({ when, times: Infinity, action: faults.delay(30) });
   const db = createLocalDb(t, withWasm);
-  await db.bulkDocs(makeDocs(60, 100));
+  await db.bulkDocs(makeDocs(3 * BATCH_SIZE, 100));
   const writes = await recordWrites(db);
-  const replication = startReplication(direction, db, url, { batch_size: 20, ...options });
+  const replication = startReplication(direction, db, url, { batch_size: BATCH_SIZE, ...options });
   // An observed status is saved in the local database.
   replication.on('status', () => {});
   return { couch, db, latency, writes, replication };
