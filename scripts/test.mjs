@@ -1,9 +1,10 @@
-// Builds the package and runs the selected test suites, one after another.
+// Builds the package and runs the selected test suites.
 //
 // Usage: npm test [-- SUITE_OR_GROUP_OR_FILE...]
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { basename, join, resolve } from 'node:path';
+import pMap from 'p-map';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
 import {
@@ -14,6 +15,7 @@ import {
 import { writeFileIfChanged } from './lib/files.mjs';
 import { CliError, printBold, root, runScript } from './lib/run.mjs';
 import { ensureRust } from './lib/setup.mjs';
+import { shareProcesses } from './lib/test-processes.mjs';
 import { describeCounts, runAndReport, summarize } from './lib/test-report.mjs';
 
 /**
@@ -27,6 +29,9 @@ const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
  * three others on two cores its tests take seven times as long and exceed their time limits.
  */
 const BROWSER_CONCURRENCY = CONCURRENCY / 2;
+
+/** The same limit for the `js` suite. Tests in virtual time never wait, so each needs a core. */
+const JS_CONCURRENCY = Math.min(availableParallelism(), CONCURRENCY);
 
 const PRELOAD_URL = new URL('../tests/support/preload.mjs', import.meta.url);
 
@@ -79,7 +84,7 @@ const SUITES = {
     };
     return { executable: 'cargo', args: ['test', '--quiet', '--locked', '--no-fail-fast'], env };
   },
-  js: () => nodeTest(JS_FILES.filter(isQuick)),
+  js: () => nodeTest(shareProcesses(JS_FILES.filter(isQuick)), {}, JS_CONCURRENCY),
   chromium: () => browserTest('chromium', CHROMIUM_FILES.filter(isQuick)),
   couchdb: async () => nodeTest(COUCHDB_FILES.filter(isQuick), await setUpCouchDB()),
   tarball: () => nodeTest(listTests('tarball')),
@@ -110,6 +115,13 @@ const SUITES = {
 const ALL_SUITES = Object.keys(SUITES);
 const DEFAULT_SUITES = ['rust', 'js', 'chromium', 'couchdb', 'tarball'];
 const EXTENDED_SUITES = ALL_SUITES.filter((suite) => !DEFAULT_SUITES.includes(suite));
+
+/**
+ * These suites run two at a time, because they leave cores idle and tolerate a busy machine. All
+ * others run alone.
+ */
+const OVERLAPPING_SUITES = ['rust', 'js', 'couchdb', 'tarball'];
+
 const SUITE_GROUPS = new Map([
   ['all', ALL_SUITES],
   ['extended', EXTENDED_SUITES],
@@ -130,6 +142,8 @@ await runScript(async () => {
     if (controller.signal.aborted) return EXIT_CODE_INTERRUPTED;
     throw error;
   } finally {
+    // After an unexpected error, another suite may still be running.
+    controller.abort();
     const couchDB = await couchDBPromise?.catch(() => undefined);
     await couchDB?.stop();
   }
@@ -168,13 +182,18 @@ async function runSuites(suites, signal) {
   }
   /** @type {Map<string, SuiteStatus>} */
   const statusBySuite = new Map();
-  for (const suite of suites) {
+  /** @param {string} suite */
+  const runAndPrint = async (suite) => {
     const { status, details } = await runSuite(suite, signal);
     signal.throwIfAborted();
     const separator = status === 'passed' ? ' ' : '\n';
     console.log(`${suite}: ${status}${separator}${details}`);
     statusBySuite.set(suite, status);
-  }
+  };
+  const overlappingSuites = suites.filter((suite) => OVERLAPPING_SUITES.includes(suite));
+  const otherSuites = suites.filter((suite) => !OVERLAPPING_SUITES.includes(suite));
+  await pMap(overlappingSuites, runAndPrint, { concurrency: 2 });
+  await pMap(otherSuites, runAndPrint, { concurrency: 1 });
   printBold(summarize(statusBySuite, Math.round(process.uptime())));
   const statuses = [...statusBySuite.values()];
   return statuses.includes('passed') && !statuses.includes('FAILED') ? 0 : 1;
