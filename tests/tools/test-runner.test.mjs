@@ -1,12 +1,15 @@
-// Checks what `npm test` prints, and which files it leaves out.
+// Checks what `npm test` prints, which files it leaves out, and which share a process.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { listFiles } from '../../scripts/lib/files.mjs';
 import { root } from '../../scripts/lib/run.mjs';
+import { shareProcesses } from '../../scripts/lib/test-processes.mjs';
 
 /** Runs scripts/test.mjs on a machine without Firefox. */
 function runTests(args, env) {
@@ -25,6 +28,12 @@ function createTestFile(t, code = '') {
   const file = join(directory, 'sample.test.mjs');
   writeFileSync(file, `import { test } from 'node:test';\ntest('all is well', () => {});\n${code}`);
   return file;
+}
+
+/** Returns the files that a generated file imports. All paths are relative to the repository root. */
+function listImports(file) {
+  const urls = readFileSync(join(root, file), 'utf8').match(/file:[^"]+/g);
+  return urls.map((url) => relative(root, fileURLToPath(url)));
 }
 
 test('counts the passed tests, and names a skipped suite in the last line', (t) => {
@@ -50,4 +59,20 @@ test('no test of an invariant is left out as slow', () => {
   const sections = readFileSync(join(root, 'ARCHITECTURE.md'), 'utf8').split('\n## ');
   const invariants = sections.find((section) => section.startsWith('Invariants'));
   assert.doesNotMatch(invariants, /\.slow\.test\.mjs/);
+});
+
+test('each file runs once, and those with real time or their own globals run alone', () => {
+  const files = listFiles([join(root, 'tests', 'js')], '.test.mjs')
+    .filter((file) => !file.endsWith('.slow.test.mjs'))
+    .map((file) => relative(root, file));
+
+  const processes = shareProcesses(files);
+
+  const separateFiles = processes.filter((file) => files.includes(file));
+  const sharingFiles = processes.filter((file) => !files.includes(file)).flatMap(listImports);
+  assert.deepEqual([...separateFiles, ...sharingFiles].sort(), files.toSorted());
+  assert.ok(sharingFiles.length > separateFiles.length);
+  for (const name of ['faults/wasm-trap', 'unit/catch-up-lock']) {
+    assert.ok(separateFiles.includes(join('tests', 'js', `${name}.test.mjs`)), name);
+  }
 });
