@@ -6,7 +6,7 @@ import { bulkGet as runBulkGet } from './api/bulk-get.js';
 import { setWasmSource } from './engine/wasm-source.js';
 import { getDocs as runGetDocs } from './api/get-docs.js';
 import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.js';
-import { copyOptions, validateOptions } from './core/options.js';
+import { copyOptions, assertValidOptions } from './core/options.js';
 import { install } from './api/plugin.js';
 import type {
   BulkGetOptions,
@@ -30,7 +30,7 @@ function installWithDefaults(PouchDB: unknown): void {
 }
 
 function withOptions(options: Options): (PouchDB: unknown) => void {
-  validateOptions(options, 'fastSync.with');
+  assertValidOptions(options, 'fastSync.with');
   const { wasm, ...defaults } = copyOptions(options);
   setWasmSource(wasm);
   return (PouchDB) => install(PouchDB, defaults);

@@ -78,7 +78,7 @@ const PLUGIN_RULES: Record<string, OptionRule> = {
  *
  * @throws {TypeError} if an option is unknown or invalid. The message says what is allowed.
  */
-export function validateOptions(
+export function assertValidOptions(
   options: unknown,
   caller: 'fastSync.with' | 'fastSync',
 ): asserts options is Options {
@@ -108,7 +108,7 @@ export function validateOptions(
 export function resolveOptions(fastSync: unknown, defaults: Options): Options | undefined {
   if (fastSync === undefined || fastSync === true) return defaults;
   if (fastSync === false) return undefined;
-  validateOptions(fastSync, 'fastSync');
+  assertValidOptions(fastSync, 'fastSync');
   return { ...defaults, ...copyOptions(fastSync) };
 }
 

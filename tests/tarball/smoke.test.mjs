@@ -18,8 +18,8 @@ const MODULE_FORMATS = [
     imports: `import PouchDB from 'pouchdb';
       import fastSync, { verify } from 'pouchdb-fast-sync';`,
     stackFrames: [
-      /pouchdb-fast-sync[\\/]js[\\/]options\.ts:\d+/,
-      /pouchdb-fast-sync[\\/]js[\\/]verify\.ts:\d+/,
+      /pouchdb-fast-sync[\\/]js[\\/]core[\\/]options\.ts:\d+/,
+      /pouchdb-fast-sync[\\/]js[\\/]api[\\/]verify\.ts:\d+/,
     ],
   },
   {
@@ -28,7 +28,7 @@ const MODULE_FORMATS = [
     imports: `const PouchDB = require('pouchdb');
       const fastSync = require('pouchdb-fast-sync');
       const { verify } = fastSync;`,
-    stackFrames: [/at validateOptions .*index\.cjs:\d+/, /at verify .*index\.cjs:\d+/],
+    stackFrames: [/at assertValidOptions .*index\.cjs:\d+/, /at verify .*index\.cjs:\d+/],
   },
 ];
 
