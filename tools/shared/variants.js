@@ -1,7 +1,7 @@
 // The three replication setups that the doctor, the benchmark and both demos compare.
 //
-// The modules in this directory are shared by all four tools. They live in the doctor because it
-// is the only one that is published to npm. All except child-process.js also run in browsers.
+// The modules in this directory are shared by all four tools, and are bundled into the doctor's
+// package.
 
 /** @typedef {'builtin' | 'tuned' | 'plugin'} Variant */
 
