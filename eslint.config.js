@@ -1,6 +1,7 @@
 // ESLint rules that find mistakes. Formatting is left to Prettier.
 import js from '@eslint/js';
 import { defineConfig, globalIgnores } from 'eslint/config';
+import simpleImportSort from 'eslint-plugin-simple-import-sort';
 import globals from 'globals';
 import tseslint from 'typescript-eslint';
 
@@ -68,7 +69,10 @@ export default defineConfig(
   {
     files: ['js/**/*.ts'],
     extends: [tseslint.configs.recommendedTypeChecked],
-    plugins: { local: { rules: { 'spread-only-arrays': spreadOnlyArrays } } },
+    plugins: {
+      local: { rules: { 'spread-only-arrays': spreadOnlyArrays } },
+      'simple-import-sort': simpleImportSort,
+    },
     languageOptions: {
       parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname },
     },
@@ -85,6 +89,7 @@ export default defineConfig(
       '@typescript-eslint/prefer-promise-reject-errors': ['error', ALLOW_UNKNOWN_ERRORS],
       '@typescript-eslint/switch-exhaustiveness-check': 'error',
       'local/spread-only-arrays': 'error',
+      'no-duplicate-imports': 'error',
       'no-nested-ternary': 'error',
       'no-restricted-globals': [
         'error',
@@ -97,6 +102,8 @@ export default defineConfig(
           message: 'Some supported environments lack this global.',
         })),
       ],
+      // Packages come first, without a blank line after them.
+      'simple-import-sort/imports': ['error', { groups: [['^[^.]', '^\\.']] }],
     },
   },
   {

@@ -3,11 +3,13 @@
 // Functions that return the app's documents have two signatures. The first is the public one, with
 // PouchDB's generic types. The second is the implementation signature, which is not generic.
 import { bulkGet as runBulkGet } from './api/bulk-get.js';
-import { setWasmSource } from './engine/wasm-source.js';
 import { getDocs as runGetDocs } from './api/get-docs.js';
-import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.js';
-import { copyOptions, assertValidOptions } from './core/options.js';
 import { install } from './api/plugin.js';
+import { verify as runVerify } from './api/verify.js';
+import { assertValidOptions, copyOptions } from './core/options.js';
+import { setWasmSource } from './engine/wasm-source.js';
+import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.js';
+import { pendingUploads as runPendingUploads } from './pending/find-pending.js';
 import type {
   BulkGetOptions,
   FastSync,
@@ -18,9 +20,7 @@ import type {
   VerifyResult,
   WhyUnreachableOptions,
 } from './public-types.js';
-import { pendingUploads as runPendingUploads } from './pending/find-pending.js';
 import { clone } from './util/clone.js';
-import { verify as runVerify } from './api/verify.js';
 
 export type { FastSyncError } from './core/errors.js';
 export type * from './public-types.js';

@@ -2,24 +2,24 @@
 //
 // For a server, the engine plans the requests. If it is unavailable or gives up on any entry, the
 // whole list is requested at once, as by PouchDB.
-import { openDatabase, serverOf } from '../databases/open.js';
-import type { Server } from '../databases/couch/server/server.js';
 import { isWrongPassword } from '../core/errors.js';
+import { Log } from '../core/log.js';
+import { StatsCollector } from '../core/stats.js';
 import {
   groupConsecutive,
   plannedBulkGet,
   unsplitBulkGet,
 } from '../databases/couch/documents/planned-bulk-get.js';
-import { Log } from '../core/log.js';
+import type { Server } from '../databases/couch/server/server.js';
+import { openDatabase, serverOf } from '../databases/open.js';
 import { detectBuild } from '../pouchdb-internals/detect-build.js';
 import {
-  isPouchInstance,
   type BulkGetQuery,
+  isPouchInstance,
   type PouchInstance,
 } from '../pouchdb-internals/members.js';
 import { isWrapped } from '../pouchdb-internals/wrappers.js';
 import type { BulkGetResponse } from '../protocol/types.js';
-import { StatsCollector } from '../core/stats.js';
 import { isArray, isString } from '../util/guards.js';
 
 export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGetResponse> {

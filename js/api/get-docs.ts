@@ -3,21 +3,21 @@
 // The engine downloads what it can. Every other revision is read with `bulkGet`, as by `getDocs` in
 // pouchdb-replication, so that the same rows decide about `ok`.
 import pMap from 'p-map';
-import { serverOf, withDatabase } from '../databases/open.js';
-import { PouchDownloader } from '../databases/pouch/pouch-downloader.js';
-import { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import { MAX_CONCURRENT_TREE_READS } from '../databases/pouch/pouch-source.js';
-import { RemotePouchDatabase } from '../databases/pouch/remote-pouch-database.js';
-import type { Database, DownloadContext } from '../databases/database.js';
 import { inspectError, revisionError } from '../core/errors.js';
 import { Log } from '../core/log.js';
+import { StatsCollector } from '../core/stats.js';
+import type { Database, DownloadContext } from '../databases/database.js';
+import { serverOf, withDatabase } from '../databases/open.js';
+import { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { PouchDownloader } from '../databases/pouch/pouch-downloader.js';
+import { MAX_CONCURRENT_TREE_READS } from '../databases/pouch/pouch-source.js';
+import { RemotePouchDatabase } from '../databases/pouch/remote-pouch-database.js';
 import { detectBuild } from '../pouchdb-internals/detect-build.js';
 import { isPouchInstance } from '../pouchdb-internals/members.js';
 import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.js';
 import { docsOf } from '../protocol/bulk-get.js';
 import { missingRevisionsOf } from '../protocol/revisions.js';
 import type { BulkGetResult, Doc, RevisionRef, RevsDiff } from '../protocol/types.js';
-import { StatsCollector } from '../core/stats.js';
 import { cancelledError, createAbortController } from '../util/async.js';
 
 interface GetDocsResult {

@@ -2,6 +2,7 @@
 // database call. No module of PouchDB is patched. With `fastSync: false`, the built-in functions
 // run.
 import { Log } from '../core/log.js';
+import { registerTab } from '../pouchdb-internals/adapters/per-tab-sequences.js';
 import {
   HIDDEN_SOURCE_ADVICE,
   isBuiltinFunction,
@@ -14,7 +15,6 @@ import {
   type ReplicateFunction,
   type ReplicateFunctions,
 } from '../pouchdb-internals/members.js';
-import { registerTab } from '../pouchdb-internals/adapters/per-tab-sequences.js';
 import type { Options } from '../public-types.js';
 import { createReplicateFunctions, type PluginFunctions } from './replicate-functions.js';
 

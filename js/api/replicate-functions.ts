@@ -1,10 +1,12 @@
 // The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like the built-in functions, they return
 // their emitter synchronously. The replication itself starts afterwards.
 import { Log } from '../core/log.js';
+import { StatsCollector } from '../core/stats.js';
+import { pendingUploadsOf } from '../pending/find-pending.js';
 import {
-  getEventEmitterClass,
   type Callback,
   type DatabaseArgument,
+  getEventEmitterClass,
   type PouchConstructor,
   type PouchInstance,
   type ReplicateFunction,
@@ -13,20 +15,18 @@ import {
   type SyncOptions,
 } from '../pouchdb-internals/members.js';
 import {
+  type NormalizedOptions,
   normalizeOptions,
   whyInvalid,
-  type NormalizedOptions,
 } from '../pouchdb-internals/replication-options.js';
 import type { Options, Status } from '../public-types.js';
 import { defineEmitterClasses, forwardWrites } from '../replication/emitters.js';
 import {
-  startReplication,
   type DirectionParams,
   type StartParams,
+  startReplication,
 } from '../replication/replication-group.js';
-import { StatsCollector } from '../core/stats.js';
 import { StatusStore } from '../status/status-store.js';
-import { pendingUploadsOf } from '../pending/find-pending.js';
 
 export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
 

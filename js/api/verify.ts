@@ -1,10 +1,14 @@
 // Implements `verify()`, which finds the exact difference between a local and a remote database.
 // index.ts documents it.
-import { withDatabase } from '../databases/open.js';
-import type { Database } from '../databases/database.js';
-import { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import { hasWriteQuorum } from '../databases/common/write-quorum.js';
 import { Log } from '../core/log.js';
+import { StatsCollector } from '../core/stats.js';
+import { hasWriteQuorum } from '../databases/common/write-quorum.js';
+import type { Database } from '../databases/database.js';
+import { withDatabase } from '../databases/open.js';
+import { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { assertLocal, assertRemote, assertValid, scanPending } from '../pending/find-pending.js';
+import { compareLeaves, type ComparisonParams } from '../pending/leaf-comparison.js';
+import { RemoteState } from '../pending/remote-state.js';
 import { detectBuild } from '../pouchdb-internals/detect-build.js';
 import type {
   DatabaseArgument,
@@ -14,10 +18,6 @@ import type {
 } from '../pouchdb-internals/members.js';
 import { normalizeOptions } from '../pouchdb-internals/replication-options.js';
 import type { VerifyOptions, VerifyResult } from '../public-types.js';
-import { StatsCollector } from '../core/stats.js';
-import { compareLeaves, type ComparisonParams } from '../pending/leaf-comparison.js';
-import { assertLocal, assertRemote, assertValid, scanPending } from '../pending/find-pending.js';
-import { RemoteState } from '../pending/remote-state.js';
 import { onAbort } from '../util/async.js';
 import { hasMethod, isRecord } from '../util/guards.js';
 import { callListener } from '../util/listeners.js';

@@ -1,6 +1,6 @@
 // Collects the statistics of one direction of a replication, for `fastSync.stats`.
-import { ProgressMeter } from './progress.js';
 import type { Stats } from '../public-types.js';
+import { ProgressMeter } from './progress.js';
 
 /** Error responses are much smaller than this, so retries do not count as activity. */
 const BYTES_PER_ACTIVITY = 10_000;

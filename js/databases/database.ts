@@ -2,20 +2,10 @@
 // with the plugin's own requests, and pouch/ with the methods of the app's PouchDB instance. open.ts
 // chooses between them. The defaults here are for a database without the ability in question.
 import { RestartRequiredError } from '../core/errors.js';
+import type { Log } from '../core/log.js';
 import type { LackingFiles } from '../core/progress.js';
-import type { PageParams } from '../protocol/changes.js';
-import { seqNumber } from '../protocol/sequences.js';
-import type { First } from '../public-types.js';
-import type { ChangesReader, FeedOptions } from './common/changes-reader.js';
-import type {
-  Downloader,
-  DownloaderOptions,
-  EditFollower,
-  EditFollowerOptions,
-} from './common/downloader.js';
 import type { OutageDetector } from '../http/outage-detector.js';
 import type { RetryOptions } from '../http/retry.js';
-import type { Log } from '../core/log.js';
 import { findUnreadableAttachments } from '../pouchdb-internals/adapters/attachment-storage.js';
 import type { MethodName } from '../pouchdb-internals/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb-internals/members.js';
@@ -25,10 +15,12 @@ import {
   isWrapped,
   withWrappers,
 } from '../pouchdb-internals/wrappers.js';
+import type { PageParams } from '../protocol/changes.js';
 import { isEmptyDatabase, purgeCountOf } from '../protocol/database-info.js';
-import { missingInFeedOrder, type DiffFunction } from '../protocol/diff-result.js';
+import { type DiffFunction, missingInFeedOrder } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
+import { seqNumber } from '../protocol/sequences.js';
 import type {
   Attachment,
   DatabaseInfo,
@@ -40,8 +32,16 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../protocol/types.js';
+import type { First } from '../public-types.js';
 import { throwIfAborted } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
+import type { ChangesReader, FeedOptions } from './common/changes-reader.js';
+import type {
+  Downloader,
+  DownloaderOptions,
+  EditFollower,
+  EditFollowerOptions,
+} from './common/downloader.js';
 import type { TransferSettings, WriteFunction, WriteRequest } from './common/transfer.js';
 
 export type CheckpointRetryOptions = Omit<RetryOptions, 'log' | 'outages'>;

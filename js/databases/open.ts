@@ -1,18 +1,18 @@
 // Opens a PouchDB instance as a database, and chooses its route. The planned one needs a server, the
 // engine, and methods that are PouchDB's own. Everything else takes the plain one.
-import { loadEngine } from '../engine/load-engine.js';
 import { messageOf } from '../core/errors.js';
 import type { Log } from '../core/log.js';
+import type { StatsCollector } from '../core/stats.js';
+import { loadEngine } from '../engine/load-engine.js';
 import { getHttpOrigin } from '../pouchdb-internals/builtin-code.js';
 import type { PouchInstance } from '../pouchdb-internals/members.js';
 import type { Options } from '../public-types.js';
-import type { StatsCollector } from '../core/stats.js';
+import { resolveEndpoint } from './common/private-adapter.js';
 import { CouchDatabase } from './couch/couch-database.js';
 import { findBypassedCode } from './couch/server/bypassed-code.js';
 import type { Server } from './couch/server/server.js';
 import type { Database } from './database.js';
 import { PouchDatabase } from './pouch/pouch-database.js';
-import { resolveEndpoint } from './common/private-adapter.js';
 import { RemotePouchDatabase } from './pouch/remote-pouch-database.js';
 
 export interface OpenOptions {

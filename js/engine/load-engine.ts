@@ -1,7 +1,7 @@
 // Compiles and instantiates the WebAssembly module, once per process or page. This is the only
 // module that imports the engine's code, and the React Native build replaces it.
+import { type Bindings, createBindings, type Engine } from '../../pkg/engine.js';
 import { gzippedBase64 } from '../../pkg/engine-bytes.js';
-import { createBindings, type Bindings, type Engine } from '../../pkg/engine.js';
 import { messageOf } from '../core/errors.js';
 import { Log } from '../core/log.js';
 import { base64ToBytes, getTextCodecs } from '../platform/binary.js';

@@ -1,12 +1,12 @@
 // Reads response bodies. Features are detected on each response, because it may come from the
 // platform, node-fetch or the app's own `fetch`.
-import { badShapeError, requestError, statusError, type RequestContext } from '../core/errors.js';
-import { isBytes, type Bytes } from '../platform/binary.js';
+import { badShapeError, type RequestContext, requestError, statusError } from '../core/errors.js';
+import { type Bytes, isBytes } from '../platform/binary.js';
 import { isBun, yieldToEventLoop } from '../platform/environment.js';
 import { whenSettled } from '../util/async.js';
 import { getProperty, hasMethod, isRecord } from '../util/guards.js';
 import { parseJsonObject } from '../util/json.js';
-import { ResultsParser, type EarlyResults } from './results-parser.js';
+import { type EarlyResults, ResultsParser } from './results-parser.js';
 import { retryAfterOf } from './retry-delays.js';
 import type { HttpResponse } from './types.js';
 

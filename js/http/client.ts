@@ -1,8 +1,8 @@
 // The HTTP client of one remote database. It is installed as the `fetch` of a PouchDB adapter.
 import { abortedError, type RequestContext } from '../core/errors.js';
+import type { StatsCollector } from '../core/stats.js';
 import { unrefTimer } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
-import type { StatsCollector } from '../core/stats.js';
 import { createAbortController, onAbort, whenSettled } from '../util/async.js';
 import { CutoffError, streamText } from './body.js';
 import { BufferedResponse } from './buffered-response.js';
@@ -19,9 +19,9 @@ import {
 } from './stale-connections.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
 import {
-  getHeader,
   type AdapterInit,
   type ClientInit,
+  getHeader,
   type HttpResponse,
   type Send,
 } from './types.js';

@@ -3,7 +3,7 @@
 // The browser's connection pool, a proxy or the app's `fetch` may queue a request behind earlier
 // ones, also those of other databases. It is not stalled while that queue moves. The wait is bounded,
 // because later requests and the heartbeats of a feed do not count.
-import { abortedError, requestError, type RequestContext } from '../core/errors.js';
+import { abortedError, type RequestContext, requestError } from '../core/errors.js';
 import { unrefTimer } from '../platform/environment.js';
 import { startTimeout, type Timer } from '../platform/timers.js';
 import { onAbort } from '../util/async.js';

@@ -1,6 +1,6 @@
 // Notices that a server is down while requests to it are still being retried. A download falls back
 // in several steps, each with its own retries and timeouts, which together can take minutes.
-import { requestError, type RequestContext } from '../core/errors.js';
+import { type RequestContext, requestError } from '../core/errors.js';
 import { startTimeout } from '../platform/timers.js';
 import { sleep } from '../util/async.js';
 import { hasQueueMovedSince } from './deadline.js';

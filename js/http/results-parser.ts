@@ -4,7 +4,7 @@
 // Elements are found by counting brackets, because line breaks differ between servers and versions.
 // A body that arrives quickly and is not too large is never scanned, and goes to `JSON.parse` in
 // one piece.
-import { createTextDecoder, type Bytes } from '../platform/binary.js';
+import { type Bytes, createTextDecoder } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
 
 /**

@@ -2,8 +2,8 @@
 import { hasStatus } from '../core/errors.js';
 import type { Log } from '../core/log.js';
 import { sleep } from '../util/async.js';
-import type { OutageDetector } from './outage-detector.js';
 import { classifyError, isNetworkError, MAX_TRIES } from './error-classes.js';
+import type { OutageDetector } from './outage-detector.js';
 import { MAX_RETRY_DELAY_MS, retryDelay } from './retry-delays.js';
 
 export interface FailedTry {

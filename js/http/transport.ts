@@ -3,9 +3,9 @@
 import { inspectError, networkError, type RequestContext } from '../core/errors.js';
 import { isNodeBuild } from '../platform/environment.js';
 import { canStreamText } from './body.js';
+import { markAsNetworkError } from './error-classes.js';
 import { closeIdleConnections, getAgentSelector } from './node-agent.js';
 import { isGlobalFetchReplaced, isRebuiltResponse } from './replaced-fetch.js';
-import { markAsNetworkError } from './error-classes.js';
 import type { Fetch, FetchInit, HttpResponse, RequestSettings } from './types.js';
 
 type AbortableInit = FetchInit & { signal: AbortSignal };

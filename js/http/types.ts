@@ -1,6 +1,6 @@
 // Requests and responses as they pass between PouchDB's HTTP adapter, the plugin and `fetch`.
-import type { RequestContext } from '../core/errors.js';
 import type { EngineFetch } from '../../pkg/engine.js';
+import type { RequestContext } from '../core/errors.js';
 import type { BinaryData, Bytes } from '../platform/binary.js';
 import type { Deadline } from './deadline.js';
 import type { EarlyResults } from './results-parser.js';

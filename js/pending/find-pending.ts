@@ -1,9 +1,9 @@
 // Finds the documents that are not confirmed to be on the server, without sending a request.
-import { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { Log } from '../core/log.js';
+import { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import {
-  isPouchInstance,
   type DatabaseArgument,
+  isPouchInstance,
   type PouchInstance,
   type ReplicateOptions,
 } from '../pouchdb-internals/members.js';
@@ -12,8 +12,8 @@ import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';
-import { UploadRecordView } from './record-view.js';
 import { readAllChanges } from './read-changes.js';
+import { UploadRecordView } from './record-view.js';
 import { findRecordStore } from './remote-state.js';
 import { scopeOf } from './scope.js';
 import { selectUnsaved } from './unsaved.js';

@@ -1,8 +1,9 @@
 // Compares all leaves of a source with a target, regardless of checkpoints. `verify()` uses this,
 // and so does the sync status, for changes that the upload records do not cover. The results are
 // stored in the upload records.
-import { isPlainRemote } from '../databases/open.js';
 import { isDenial, throwIfSet } from '../core/errors.js';
+import { StatsCollector } from '../core/stats.js';
+import { isPlainRemote } from '../databases/open.js';
 import type { Batch } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { Pipeline } from '../pipeline/pipeline.js';
@@ -12,7 +13,6 @@ import { revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
-import { StatsCollector } from '../core/stats.js';
 import { createChildController } from '../util/async.js';
 import { deniedRevisions, PushTracker, unconfirmedLeaves } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';

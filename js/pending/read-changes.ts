@@ -2,9 +2,9 @@
 //
 // An edit moves a document to the end of the feed, so a reader that stops at a fixed sequence
 // misses it. The LevelDB adapters also omit a document that is edited while a page is being read.
+import { builtinReadSize } from '../core/options.js';
 import { PageQuery } from '../databases/pouch/page-query.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import { builtinReadSize } from '../core/options.js';
 import type { ReplicateOptions } from '../pouchdb-internals/members.js';
 import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { toChange } from '../protocol/revisions.js';

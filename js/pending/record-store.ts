@@ -29,12 +29,12 @@ import {
   discardAfter,
   dropOldestChunks,
   markWritten,
+  type MissingRevision,
   nextChunkNumber,
   parseUploadRecords,
   removeMissing,
-  watermarkOf,
-  type MissingRevision,
   type UploadRecords,
+  watermarkOf,
 } from './records.js';
 import { UNFILTERED_SCOPE } from './scope.js';
 

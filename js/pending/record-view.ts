@@ -3,6 +3,7 @@
 import { RevisionSet } from '../protocol/revision-set.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
+import type { UploadRecordStore } from './record-store.js';
 import {
   createEmptyState,
   hashRevision,
@@ -10,7 +11,6 @@ import {
   nextChunkNumber,
   watermarkOf,
 } from './records.js';
-import type { UploadRecordStore } from './record-store.js';
 import { UNFILTERED_SCOPE } from './scope.js';
 
 export class UploadRecordView {

@@ -1,25 +1,24 @@
 // Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
-import { PageQuery } from '../databases/pouch/page-query.js';
-import { isLocal } from '../databases/open.js';
-import type { Database } from '../databases/database.js';
+import { hasStatus } from '../core/errors.js';
+import { builtinReadSize } from '../core/options.js';
 import { findLoss, type LossOptions } from '../databases/common/lost-revisions.js';
+import { hasWriteQuorum } from '../databases/common/write-quorum.js';
+import type { Database } from '../databases/database.js';
+import { isLocal, serverOf } from '../databases/open.js';
+import { PageQuery } from '../databases/pouch/page-query.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { cacheServer, loadCachedServer } from '../databases/pouch/server-cache.js';
-import { hasWriteQuorum } from '../databases/common/write-quorum.js';
-import { hasStatus } from '../core/errors.js';
 import { mayBeOutage } from '../http/error-classes.js';
-import { builtinReadSize } from '../core/options.js';
 import type { DatabaseArgument, ReplicateOptions } from '../pouchdb-internals/members.js';
 import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { leavesOf, leavesOfAll } from '../protocol/revisions.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
-import { PulledRevisions, type PulledPage } from './pulled-revisions.js';
-import { UploadRecordView } from './record-view.js';
+import { type PulledPage, PulledRevisions } from './pulled-revisions.js';
 import { UploadRecordStore } from './record-store.js';
+import { UploadRecordView } from './record-view.js';
 import { scopeOf } from './scope.js';
-import { serverOf } from '../databases/open.js';
 
 /** If more are pulled before the push reads their changes, it compares them at once. */
 const MAX_RECENT_PULLS = 20_000;

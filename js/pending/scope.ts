@@ -1,6 +1,6 @@
 // A scope identifies the set of documents that a replication covers. Scopes are stored, so their
 // format must not change.
-import { toChangesOptions, type FeedOptions } from '../protocol/changes.js';
+import { type FeedOptions, toChangesOptions } from '../protocol/changes.js';
 import { hash } from '../util/hash.js';
 
 /** The scope of a replication without a filter. */

@@ -1,9 +1,9 @@
 // Decides which of the revisions that the server lacks are reported to the app. The others stay
 // recorded as missing, because a restore check would otherwise take them for lost.
 import pMap from 'p-map';
-import { RevisionSet } from '../protocol/revision-set.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { MAX_CONCURRENT_TREE_READS } from '../databases/pouch/pouch-source.js';
+import { RevisionSet } from '../protocol/revision-set.js';
 import type { RevisionRef } from '../protocol/types.js';
 import type { UploadRecordStore } from './record-store.js';
 

@@ -1,5 +1,6 @@
 // Keeps the upload records up to date during one pass over a changes feed. The replication loop only
 // reports its steps, and this decides what they prove about the server.
+import type { ChangesPage } from '../databases/common/changes-reader.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
@@ -8,7 +9,6 @@ import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, DocLeaves, Seq } from '../protocol/types.js';
-import type { ChangesPage } from '../databases/common/changes-reader.js';
 import type { PulledPage } from './pulled-revisions.js';
 import { PushTracker } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';

@@ -1,12 +1,12 @@
 // One page of changes on its way to the target. Its diff and its documents are requested in
 // advance, so `diff()` and `fetch()` usually return at once.
-import type { ChangesPage } from '../databases/common/changes-reader.js';
-import type { Database } from '../databases/database.js';
-import { toLackingFiles } from '../databases/common/lacking-files.js';
-import type { Downloader, FetchJob, Undelivered } from '../databases/common/downloader.js';
 import { FastSyncError, isDenial } from '../core/errors.js';
-import { isPermanent } from '../http/error-classes.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
+import type { ChangesPage } from '../databases/common/changes-reader.js';
+import type { Downloader, FetchJob, Undelivered } from '../databases/common/downloader.js';
+import { toLackingFiles } from '../databases/common/lacking-files.js';
+import type { Database } from '../databases/database.js';
+import { isPermanent } from '../http/error-classes.js';
 import { yieldToEventLoop } from '../platform/environment.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { findEarlyLeaves, groupById } from '../protocol/leaves.js';

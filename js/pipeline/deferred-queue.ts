@@ -1,10 +1,10 @@
 // Holds the revisions that other documents have passed because of the `filesLast` option. It only
 // exists in memory, so the checkpoint does not advance while there are any.
+import type { LackingFiles } from '../core/progress.js';
 import { findEarlyLeaves, otherBranchesOf, type WaitingLeaf } from '../protocol/leaves.js';
 import { historyOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
-import type { LackingFiles } from '../core/progress.js';
 
 export interface DeferredRevision extends WaitingLeaf, Pick<LackingFiles, 'files'> {
   /** The sequence of the change that listed the revision. */

@@ -8,21 +8,21 @@
 // small asynchronous steps (`binaryMd5` in pouchdb-md5), which only overlap within one write.
 import { builtinReadSize } from '../core/options.js';
 import { totalBytesOf } from '../core/progress.js';
+import type { Downloader, FetchJob, FetchResult, Refresh } from '../databases/common/downloader.js';
+import { mergeResults } from '../databases/common/fetch-results.js';
+import { maxBufferBytesOf } from '../databases/common/read-sizer.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import {
   findEarlyLeaves,
   groupById,
   toChanges,
-  withWinnersFirst,
   type WaitingLeaf,
+  withWinnersFirst,
 } from '../protocol/leaves.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { descendsFrom, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef } from '../protocol/types.js';
-import { maxBufferBytesOf } from '../databases/common/read-sizer.js';
-import { mergeResults } from '../databases/common/fetch-results.js';
-import type { Downloader, FetchJob, FetchResult, Refresh } from '../databases/common/downloader.js';
 import { Notifier, throwIfAborted } from '../util/async.js';
 import type { TransferContext } from './context.js';
 import type { DeferredQueue, DeferredRevision } from './deferred-queue.js';

@@ -1,21 +1,21 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
 import {
-  FIRST_PAGE_ROWS,
   type ChangesPage,
   type ChangesReader,
   type FeedControls,
   type FeedPage,
+  FIRST_PAGE_ROWS,
 } from '../databases/common/changes-reader.js';
-import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
 import type {
   Downloader,
   EditFollower,
   FetchJob,
   FetchResult,
 } from '../databases/common/downloader.js';
-import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
+import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { hasOpenIndex } from '../pouchdb-internals/indexes.js';
 import { isLive } from '../pouchdb-internals/members.js';
@@ -35,7 +35,7 @@ import {
 import { Batch } from './batch.js';
 import type { TransferContext } from './context.js';
 import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
-import { DiffShortcuts, type DiffHints } from './diff-shortcuts.js';
+import { type DiffHints, DiffShortcuts } from './diff-shortcuts.js';
 import { FailureRun } from './failure-run.js';
 import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './read-ahead.js';
 import type { Stages } from './stages.js';

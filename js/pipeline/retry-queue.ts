@@ -5,11 +5,11 @@
 // It also has the revisions that are held, because they must not pass another leaf of their document
 // or a deferred file. All queued leaves of a document are retried together.
 import { RestartRequiredError } from '../core/errors.js';
+import type { LackingFiles } from '../core/progress.js';
 import { groupById, toChanges, type WaitingLeaf } from '../protocol/leaves.js';
 import { leavesOfAll, revisionKey, revisionOf } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
-import type { LackingFiles } from '../core/progress.js';
 import { DeferredQueue } from './deferred-queue.js';
 import { DeletionOrder } from './deletion-order.js';
 import { MAX_FAILED_DOCS } from './failure-run.js';

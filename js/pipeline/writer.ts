@@ -2,7 +2,7 @@
 // histories.
 import type { LackingFiles } from '../core/progress.js';
 import type { WriteFunction, WriteRequest } from '../databases/common/transfer.js';
-import { WriteTally, type Sample } from '../databases/common/write-tally.js';
+import { type Sample, WriteTally } from '../databases/common/write-tally.js';
 import type { Method } from '../pouchdb-internals/members.js';
 import { isWrapped } from '../pouchdb-internals/wrappers.js';
 import type { DiffFunction } from '../protocol/diff-result.js';

@@ -1,5 +1,5 @@
 // Compresses and decompresses gzip data.
-import { encodeUtf8, isBytes, type Bytes } from './binary.js';
+import { type Bytes, encodeUtf8, isBytes } from './binary.js';
 import { getNodeModule } from './environment.js';
 
 /** Up to this size, decompressing synchronously is faster than using Node's thread pool. */

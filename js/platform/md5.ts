@@ -1,6 +1,6 @@
 // Computes MD5 hashes, natively in Node and with a library elsewhere. Web Crypto has no MD5.
 import { md5 } from '@noble/hashes/legacy.js';
-import { byteLengthOf, readBytes, type BinaryData, type Bytes } from './binary.js';
+import { type BinaryData, byteLengthOf, type Bytes, readBytes } from './binary.js';
 import { getNodeModule } from './environment.js';
 
 /** A `Blob` is hashed in slices of this size, so that each takes only a few milliseconds. */

@@ -9,9 +9,9 @@ import { clone } from '../util/clone.js';
 import { getProperty } from '../util/guards.js';
 import { HttpSetup } from './http-setup.js';
 import {
-  getCorePrototype,
   type Adapter,
   type DatabaseOptions,
+  getCorePrototype,
   type PouchConstructor,
   type PouchInstance,
 } from './members.js';

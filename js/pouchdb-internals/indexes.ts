@@ -7,8 +7,8 @@
 import type { Doc } from '../protocol/types.js';
 import { createChildController, Notifier, sleep, whenSettled } from '../util/async.js';
 import { getString } from '../util/guards.js';
-import type { PouchInstance } from './members.js';
 import { reserveListeners } from './listener-limit.js';
+import type { PouchInstance } from './members.js';
 
 /** The time for an app to react to a write. The built-in replicator's gaps on 4G are as long. */
 const MAX_QUERY_DELAY_MS = 300;

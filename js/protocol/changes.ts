@@ -3,7 +3,7 @@
 import { clone } from '../util/clone.js';
 import { getNumber, getProperty, isArray, isArrayOf, isRecord, isString } from '../util/guards.js';
 import { formatSeq, isSeq } from './sequences.js';
-import type { FeedRow, Doc, RawFeedRow, Seq } from './types.js';
+import type { Doc, FeedRow, RawFeedRow, Seq } from './types.js';
 
 type QueryValue = string | number | boolean;
 

@@ -6,11 +6,15 @@
 // wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
-import type { Interruption } from '../databases/common/changes-reader.js';
-import type { Server } from '../databases/couch/server/server.js';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import { loadCachedServer, type CachedServer } from '../databases/pouch/server-cache.js';
 import { hasStatus, isLockout, RestartRequiredError } from '../core/errors.js';
+import type { Interruption } from '../databases/common/changes-reader.js';
+import { FeedLogin } from '../databases/common/feed-login.js';
+import type { Server } from '../databases/couch/server/server.js';
+import { serverOf } from '../databases/open.js';
+import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { type CachedServer, loadCachedServer } from '../databases/pouch/server-cache.js';
+import { scopeOf, UNFILTERED_SCOPE } from '../pending/scope.js';
+import { UploadObserver } from '../pending/upload-observer.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import { startTimeout } from '../platform/timers.js';
@@ -19,36 +23,32 @@ import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
-import { serverOf } from '../databases/open.js';
-import { FeedLogin } from '../databases/common/feed-login.js';
-import { UploadObserver } from '../pending/upload-observer.js';
-import { scopeOf, UNFILTERED_SCOPE } from '../pending/scope.js';
 import {
   awaitLater,
   createChildController,
   createDeferred,
+  type Deferred,
   resolveWithin,
   throwIfAborted,
-  type Deferred,
 } from '../util/async.js';
 import { Attempt, type AttemptCallbacks } from './attempt.js';
-import type { CatchUpWait } from './tabs/catch-up-lock.js';
 import {
   Checkpointer,
-  waitForFinalCheckpoint,
   type StartingPoint,
+  waitForFinalCheckpoint,
 } from './checkpoints/checkpointer.js';
+import { type FeedGuard, UnconfirmedFeedError } from './checkpoints/feed-guard.js';
 import type { Direction } from './direction.js';
 import { Echoes } from './echoes.js';
-import { UnconfirmedFeedError, type FeedGuard } from './checkpoints/feed-guard.js';
 import {
   createPullRecorder,
   hasPullCheckpoint,
   pairKeyOf,
-  takeMemory,
   type PullMemory,
   type PullRecorder,
+  takeMemory,
 } from './pull-memory.js';
+import type { CatchUpWait } from './tabs/catch-up-lock.js';
 
 /** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
 const MAX_GUESS_WAIT_MS = 300;

@@ -1,9 +1,10 @@
 // One attempt of a replication: a pass over the changes feed, from a checkpoint until it completes,
 // fails or is cancelled. It runs the tasks of the state machine. attempt-startup.ts creates it.
-import type { ChangesPage } from '../databases/common/changes-reader.js';
-import { isLocal } from '../databases/open.js';
 import { isDenial, RestartRequiredError, throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
+import type { ChangesPage } from '../databases/common/changes-reader.js';
+import { isLocal } from '../databases/open.js';
+import type { UploadObserver } from '../pending/upload-observer.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
@@ -12,11 +13,10 @@ import { leavesOfAll } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Doc, Seq } from '../protocol/types.js';
 import type { PushAttempt } from '../status/upload-counter.js';
-import type { UploadObserver } from '../pending/upload-observer.js';
 import { awaitLater, throwIfAborted } from '../util/async.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
-import type { Direction } from './direction.js';
 import type { FeedGuard } from './checkpoints/feed-guard.js';
+import type { Direction } from './direction.js';
 import type { PullRecorder } from './pull-memory.js';
 import type { Task, TaskResult } from './state-machine.js';
 

@@ -1,13 +1,13 @@
 // The state of one direction of a replication that outlives its attempts.
-import type { FeedDeferral } from './feed-deferral.js';
-import { isPlainRemote } from '../databases/open.js';
-import type { Database } from '../databases/database.js';
 import { builtinReadSize } from '../core/options.js';
+import type { Database } from '../databases/database.js';
+import { isPlainRemote } from '../databases/open.js';
+import type { RemoteState } from '../pending/remote-state.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import {
-  isLive,
   type BuiltinReplication,
+  isLive,
   type ReplicateOptions,
 } from '../pouchdb-internals/members.js';
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
@@ -15,14 +15,14 @@ import type { RevisionRef, Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
 import type { Outcome } from '../status/status-tracker.js';
-import type { RemoteState } from '../pending/remote-state.js';
-import type { CatchUpLock, DirectionName } from './tabs/catch-up-lock.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
-import type { Replication } from './emitters.js';
 import { FeedGuard } from './checkpoints/feed-guard.js';
 import { OwnCheckpoint } from './checkpoints/own-checkpoint.js';
-import type { PushProgress } from './push-progress.js';
 import { RestoreDetector } from './checkpoints/restore-detector.js';
+import type { Replication } from './emitters.js';
+import type { FeedDeferral } from './feed-deferral.js';
+import type { PushProgress } from './push-progress.js';
+import type { CatchUpLock, DirectionName } from './tabs/catch-up-lock.js';
 
 /** Connects a direction with the other direction of a `sync`, and with the status. */
 export interface DirectionHooks {

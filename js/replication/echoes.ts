@@ -3,8 +3,17 @@
 // The server may have lost any of them since the pull. So each one is looked up before the local
 // checkpoint passes it. If one is lost, the push restarts, and compares everything in order.
 import { RestartRequiredError } from '../core/errors.js';
-import { withRetries } from '../http/retry.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
+import { findUnlisted } from '../databases/common/listed-revisions.js';
+import {
+  confirmLoss,
+  findMissing,
+  MAX_CONFIRMING_READS,
+} from '../databases/common/lost-revisions.js';
+import { serverOf } from '../databases/open.js';
+import { withRetries } from '../http/retry.js';
+import type { PulledPage, PulledRevisions } from '../pending/pulled-revisions.js';
+import { unconfirmedLeaves } from '../pending/push-tracker.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { batchSizeOf } from '../pipeline/read-ahead.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
@@ -12,17 +21,8 @@ import { RevisionSet } from '../protocol/revision-set.js';
 import { toDocLeaves } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
-import { findUnlisted } from '../databases/common/listed-revisions.js';
-import {
-  confirmLoss,
-  findMissing,
-  MAX_CONFIRMING_READS,
-} from '../databases/common/lost-revisions.js';
-import type { PulledPage, PulledRevisions } from '../pending/pulled-revisions.js';
-import { unconfirmedLeaves } from '../pending/push-tracker.js';
 import { awaitLater } from '../util/async.js';
 import { RollbackError } from './checkpoints/restore-detector.js';
-import { serverOf } from '../databases/open.js';
 
 /** Bounds the memory until the next checkpoint. Further echoes are compared at once. */
 const MAX_POSTPONED = 120_000;

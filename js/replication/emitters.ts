@@ -2,13 +2,13 @@
 // same names (pouchdb-replication). They are created synchronously, before the replicator
 // starts.
 import { captureZone } from '../platform/timers.js';
+import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb-internals/listener-limit.js';
 import type {
   Callback,
   EventEmitter,
   EventEmitterClass,
   PouchInstance,
 } from '../pouchdb-internals/members.js';
-import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb-internals/listener-limit.js';
 import { callListener, type Listener } from '../util/listeners.js';
 
 type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;

@@ -3,8 +3,8 @@
 // A live feed reads every pulled document back, and the next write waits for that. It makes a first
 // visit with 5,000 notes on cable 16 % slower, and the push writes checkpoints without any upload.
 // No change is skipped: the push reads all of them later, and at once if the app writes anything.
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import type { StatsCollector } from '../core/stats.js';
+import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { Notifier, whenSettled } from '../util/async.js';
 
 /** How often the database is checked for changes that the pull has not written. */

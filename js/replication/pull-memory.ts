@@ -1,9 +1,9 @@
 // Keeps the revisions of a pull for the next push between the same databases, which treats them as
 // echoes. Nothing is stored: without this memory, a push compares them before later edits.
-import { findSharedEntry, isEarlier, type CheckpointDoc } from '../protocol/checkpoint.js';
-import type { RevisionRef } from '../protocol/types.js';
-import { PulledRevisions, type PulledPage } from '../pending/pulled-revisions.js';
+import { type PulledPage, PulledRevisions } from '../pending/pulled-revisions.js';
 import type { RemoteState } from '../pending/remote-state.js';
+import { type CheckpointDoc, findSharedEntry, isEarlier } from '../protocol/checkpoint.js';
+import type { RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
 import { waitForFinalCheckpoint } from './checkpoints/checkpointer.js';
 

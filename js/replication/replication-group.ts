@@ -1,16 +1,17 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, the knowledge about the server, and the status.
-import { FeedDeferral } from './feed-deferral.js';
-import { openDatabase, isLocal, usableDatabaseOf } from '../databases/open.js';
-import type { Database } from '../databases/database.js';
 import { Log } from '../core/log.js';
-import { onConnectivityChange, type ConnectivityChange } from '../platform/connectivity.js';
+import type { StatsCollector } from '../core/stats.js';
+import type { Database } from '../databases/database.js';
+import { isLocal, openDatabase, usableDatabaseOf } from '../databases/open.js';
+import { RemoteState } from '../pending/remote-state.js';
+import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';
 import { detectBuild } from '../pouchdb-internals/detect-build.js';
 import {
-  isLive,
   type BuiltinReplicate,
   type EventEmitter,
+  isLive,
   type PouchConstructor,
   type PouchInstance,
   type ReplicateOptions,
@@ -18,17 +19,16 @@ import {
 import { computeReplicationId } from '../pouchdb-internals/replication-id.js';
 import { isRelativeSeq } from '../protocol/sequences.js';
 import type { Options } from '../public-types.js';
-import type { StatsCollector } from '../core/stats.js';
 import type { StatusStore } from '../status/status-store.js';
-import { StatusTracker, type Outcome } from '../status/status-tracker.js';
-import { RemoteState } from '../pending/remote-state.js';
+import { type Outcome, StatusTracker } from '../status/status-tracker.js';
 import { createDeferred, onAbort, throwIfAborted, whenSettled } from '../util/async.js';
 import { redactedUrl } from '../util/url.js';
-import type { CatchUpLock, DirectionName } from './tabs/catch-up-lock.js';
 import type { DirectionHooks } from './direction.js';
 import type { Replication } from './emitters.js';
+import { FeedDeferral } from './feed-deferral.js';
 import { PushProgress } from './push-progress.js';
 import { Replicator } from './replicator.js';
+import type { CatchUpLock, DirectionName } from './tabs/catch-up-lock.js';
 import { createCatchUpLock } from './tabs/tab-coordination.js';
 
 /** The adapter registries of the PouchDB modules for which the warning below has been logged. */

@@ -1,6 +1,5 @@
 // Runs one direction of a replication. It passes inputs to the state machine, runs the effects that
 // it returns, and emits the events. It also owns the abort signal of the current attempt.
-import { isLocal, isPlainRemote } from '../databases/open.js';
 import {
   DatabaseDeletedError,
   inspectError,
@@ -10,6 +9,7 @@ import {
   RestartRequiredError,
   WithheldEventsError,
 } from '../core/errors.js';
+import { isLocal, isPlainRemote } from '../databases/open.js';
 import {
   isFetchFailure,
   isNetworkError,
@@ -17,32 +17,32 @@ import {
   markAsNetworkError,
 } from '../http/error-classes.js';
 import { backoffDelay, MAX_RETRY_DELAY_MS } from '../http/retry-delays.js';
-import { isStorageFailure } from '../pouchdb-internals/adapters/idb-recovery.js';
 import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.js';
+import { isStorageFailure } from '../pouchdb-internals/adapters/idb-recovery.js';
 import { isLive } from '../pouchdb-internals/members.js';
 import { formatSeq } from '../protocol/sequences.js';
 import { createAbortController, Notifier, sleep } from '../util/async.js';
 import { isRecord } from '../util/guards.js';
 import { canonicalUrl } from '../util/url.js';
-import { AttemptStartup } from './attempt-startup.js';
 import type { Attempt } from './attempt.js';
+import { AttemptStartup } from './attempt-startup.js';
 import { nextAttemptDelay } from './backoff.js';
-import { Direction, type DirectionOptions } from './direction.js';
 import { fallBackToBuiltin } from './builtin-fallback.js';
 import { RollbackError } from './checkpoints/restore-detector.js';
+import { Direction, type DirectionOptions } from './direction.js';
 import {
-  createMachine,
-  failureOf,
-  isStopping,
-  step,
   type CheckpointInfo,
   type Counters,
+  createMachine,
   type Effect,
   type Failure,
+  failureOf,
   type Input,
+  isStopping,
   type MachineState,
   type ReplicationEvent,
   type ReplicationResult,
+  step,
   type Task,
 } from './state-machine.js';
 

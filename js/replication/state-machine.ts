@@ -32,8 +32,8 @@
 // An input that names an earlier attempt is ignored. That cannot lose a document: whatever the
 // attempt read but did not write is read again from the checkpoint. A write is the exception. Its
 // documents are already in the target, so a failure waits until they have been reported.
-import type { ChangesPage } from '../databases/common/changes-reader.js';
 import { DatabaseDeletedError, isDenial } from '../core/errors.js';
+import type { ChangesPage } from '../databases/common/changes-reader.js';
 import { isTimeout } from '../http/error-classes.js';
 import type { WriteResult } from '../pipeline/writer.js';
 import type { BulkDocsResult, Change, Doc, FeedRow, Seq } from '../protocol/types.js';

@@ -3,8 +3,8 @@
 // PouchDB's adapters warn about more than ten live feeds (`Changes` in pouchdb-utils), so all
 // statuses of an instance share one. If the adapter cannot close it, it stays open for the next use.
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import type { PouchInstance } from '../pouchdb-internals/members.js';
 import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb-internals/listener-limit.js';
+import type { PouchInstance } from '../pouchdb-internals/members.js';
 import { createAbortController, onAbort } from '../util/async.js';
 
 const sharedFeeds = new WeakMap<PouchInstance, SharedFeed>();

@@ -1,20 +1,20 @@
 // Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`.
 // Pending uploads are only counted while the app observes it, and it is only saved if the app has
 // ever done so. A value that is not kept up to date is `null`.
-import { hasErrorClass } from '../http/error-classes.js';
-import { globals } from '../platform/environment.js';
-import { isLive, type EventEmitter, type ReplicateOptions } from '../pouchdb-internals/members.js';
-import type { RevisionRef } from '../protocol/types.js';
-import type { Options, Status } from '../public-types.js';
 import type { StatsCollector } from '../core/stats.js';
+import { hasErrorClass } from '../http/error-classes.js';
 import type { RemoteState } from '../pending/remote-state.js';
 import { scopeOf } from '../pending/scope.js';
+import { globals } from '../platform/environment.js';
+import { type EventEmitter, isLive, type ReplicateOptions } from '../pouchdb-internals/members.js';
+import type { RevisionRef } from '../protocol/types.js';
+import type { Options, Status } from '../public-types.js';
 import { hash } from '../util/hash.js';
 import { canonicalUrl } from '../util/url.js';
-import { loadStatus, saveStatus, type SavedStatus } from './saved-status.js';
-import { combineEstimates, UNKNOWN_PROGRESS, type Progress } from './status-progress.js';
+import { loadStatus, type SavedStatus, saveStatus } from './saved-status.js';
+import { combineEstimates, type Progress, UNKNOWN_PROGRESS } from './status-progress.js';
 import type { StatusStore } from './status-store.js';
-import { UploadCounter, type EditTracking, type PushAttempt } from './upload-counter.js';
+import { type EditTracking, type PushAttempt, UploadCounter } from './upload-counter.js';
 
 type State = Status['state'];
 

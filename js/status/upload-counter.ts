@@ -1,18 +1,18 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
+import { serverOf } from '../databases/open.js';
+import { scanPending } from '../pending/find-pending.js';
+import { onRecordsChange } from '../pending/record-events.js';
+import { RecordRepair } from '../pending/record-repair.js';
+import type { RemoteState } from '../pending/remote-state.js';
 import { startInterval } from '../platform/timers.js';
 import { isLive, type ReplicateOptions } from '../pouchdb-internals/members.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
-import { onRecordsChange } from '../pending/record-events.js';
-import { scanPending } from '../pending/find-pending.js';
-import { RecordRepair } from '../pending/record-repair.js';
-import type { RemoteState } from '../pending/remote-state.js';
 import { createAbortController, sleep } from '../util/async.js';
 import { watchLocalChanges } from './local-changes.js';
 import { PendingCount } from './pending-count.js';
-import { serverOf } from '../databases/open.js';
 
 /** The interval between counts during a pull. Each count reads everything that was pulled since. */
 const POLL_INTERVAL_MS = 10_000;

@@ -1,6 +1,6 @@
 // Helpers for the entries of a document's `_attachments`.
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
 import type { BinaryData } from '../../platform/binary.js';
+import type { PouchInstance } from '../../pouchdb-internals/members.js';
 import type { Attachment, Doc } from '../../protocol/types.js';
 
 /** Returns the size that the stubs declare, in bytes. */

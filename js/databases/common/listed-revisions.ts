@@ -1,10 +1,10 @@
 // Looks for revisions in a server's changes feed. For those that were pulled together, this proves
 // as much as `_revs_diff` does, but uses the downlink, which is usually several times faster.
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { parseChangesResponse } from '../../protocol/changes.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { leavesOf } from '../../protocol/revisions.js';
 import type { RevisionRef, Seq } from '../../protocol/types.js';
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { throwIfAborted } from '../../util/async.js';
 import type { Database } from '../database.js';
 import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from './changes-reader.js';

@@ -1,6 +1,5 @@
 // Fetches attachment data that a local database has lost, and puts it back.
 // pouchdb-internals/adapters/attachment-storage.ts explains how it gets lost.
-import type { Database } from '../database.js';
 import { computeDigest } from '../../platform/md5.js';
 import {
   findLostAttachments,
@@ -8,6 +7,7 @@ import {
 } from '../../pouchdb-internals/adapters/attachment-storage.js';
 import { attachmentsOf } from '../../protocol/revisions.js';
 import type { Doc } from '../../protocol/types.js';
+import type { Database } from '../database.js';
 
 /**
  * Restores the lost data of the stored revisions that have the same IDs as `docs`.

@@ -3,10 +3,10 @@
 // The data is written again, as in PouchDB: with a stub, `change` events would lack it, and a
 // compaction could delete it. `atts_since` cannot replace the comparison of digests, because it
 // misses conflicts, and PouchDB raises the `revpos` of unchanged attachments.
-import type { Database } from '../database.js';
 import { isMissingRevision } from '../../core/errors.js';
 import type { BinaryData } from '../../platform/binary.js';
 import type { Attachment, Doc } from '../../protocol/types.js';
+import type { Database } from '../database.js';
 import { readAttachment } from './attachment-stubs.js';
 
 /** Returns `undefined` if the data has to be downloaded after all. */

@@ -1,5 +1,5 @@
 // Recognizes a page that a captive portal or a proxy has returned in place of an attachment.
-import { byteLengthOf, readBytes, type BinaryData } from '../../platform/binary.js';
+import { type BinaryData, byteLengthOf, readBytes } from '../../platform/binary.js';
 
 /** Enough for the first tag of a page, with some white space before it. */
 const SNIFFED_BYTES = 100;

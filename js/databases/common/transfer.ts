@@ -1,9 +1,9 @@
 // What the diffs and the writes of a database have in common.
 import type { Log } from '../../core/log.js';
+import type { StatsCollector } from '../../core/stats.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
-import type { StatsCollector } from '../../core/stats.js';
 import type { WriteTally } from './write-tally.js';
 
 /** The settings of one direction of a replication. */

@@ -19,7 +19,7 @@ import type { First } from '../../public-types.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type { Downloader, DownloaderOptions } from '../common/downloader.js';
 import type { TransferSettings, WriteFunction, WriteRequest } from '../common/transfer.js';
-import { Database, type CheckpointRetryOptions, type DownloadContext } from '../database.js';
+import { type CheckpointRetryOptions, Database, type DownloadContext } from '../database.js';
 import { CouchDownloader } from './documents/couch-downloader.js';
 import { primePreflight } from './documents/prime-preflight.js';
 import { openFeed } from './feed/open-feed.js';

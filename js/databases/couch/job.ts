@@ -13,21 +13,21 @@ import type {
   ReadSettings,
   RequestPlan,
 } from '../../../pkg/engine.js';
-import { plannerOf } from '../../engine/planners.js';
-import { onTrap } from '../../engine/trap-guard.js';
 import {
   hasPluginCode,
   InvalidPartError,
   isWrongPassword,
   RestartRequiredError,
 } from '../../core/errors.js';
+import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.js';
+import type { StatsCollector } from '../../core/stats.js';
+import { plannerOf } from '../../engine/planners.js';
+import { onTrap } from '../../engine/trap-guard.js';
 import { CutoffError } from '../../http/body.js';
 import { classifyError, responseStatusOf } from '../../http/error-classes.js';
 import { retryAfterOf } from '../../http/retry-delays.js';
-import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { isWrapped } from '../../pouchdb-internals/wrappers.js';
-import type { StatsCollector } from '../../core/stats.js';
 import {
   cancelledError,
   createChildController,

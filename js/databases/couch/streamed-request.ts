@@ -1,20 +1,20 @@
 // A planned download, whose response is read while it arrives. It reports its progress to the
 // planner, and fails if no data arrives for too long.
-import type { Server } from './server/server.js';
-import type { PlannedRequest } from './planned-request.js';
 import { abortedError, type RequestContext } from '../../core/errors.js';
+import type { StatsCollector } from '../../core/stats.js';
 import {
   bodyOf,
   CutoffError,
   parseJsonResponse,
+  type ProgressCallback,
   responseError,
   streamText,
-  type ProgressCallback,
 } from '../../http/body.js';
 import { Deadline } from '../../http/deadline.js';
 import { isNetworkError, isTimeout, markAsNetworkError } from '../../http/error-classes.js';
 import type { AdapterInit, HttpResponse } from '../../http/types.js';
-import type { StatsCollector } from '../../core/stats.js';
+import type { PlannedRequest } from './planned-request.js';
+import type { Server } from './server/server.js';
 
 export interface DownloadContext {
   source: Server;

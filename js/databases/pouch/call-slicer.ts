@@ -4,8 +4,8 @@
 import pLimit from 'p-limit';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
 import { usesLevelDb } from '../../pouchdb-internals/adapters/level-changes.js';
+import type { PouchInstance } from '../../pouchdb-internals/members.js';
 import type { RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
 
 export class CallSlicer {

@@ -4,15 +4,6 @@
 //
 // Unlike in PouchDB, the new leaf has to pass the filter, because the edit may have made it private.
 import pMap from 'p-map';
-import { PageQuery } from './page-query.js';
-import { MAX_CONCURRENT_TREE_READS, type PouchSource } from './pouch-source.js';
-import { missingOf, toResult } from '../common/fetch-results.js';
-import type {
-  EditFollower,
-  EditFollowerOptions,
-  FetchResult,
-  Undelivered,
-} from '../common/downloader.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { matchByDocument } from '../../protocol/bulk-get.js';
 import { createChangeFilter, toChangesOptions } from '../../protocol/changes.js';
@@ -20,6 +11,15 @@ import { RevisionSet } from '../../protocol/revision-set.js';
 import { leavesOf, revisionKey, revisionOf } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../../protocol/types.js';
+import type {
+  EditFollower,
+  EditFollowerOptions,
+  FetchResult,
+  Undelivered,
+} from '../common/downloader.js';
+import { missingOf, toResult } from '../common/fetch-results.js';
+import { PageQuery } from './page-query.js';
+import { MAX_CONCURRENT_TREE_READS, type PouchSource } from './pouch-source.js';
 
 /** Reads of a leaf that is replaced again each time. */
 const MAX_READ_TRIES = 5;

@@ -7,11 +7,11 @@
 import { attachmentsOf, generationOf } from '../../protocol/revisions.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
 import { awaitLater } from '../../util/async.js';
-import { MIN_LARGE_BYTES, toLackingFiles } from '../common/lacking-files.js';
 import { totalStubBytes } from '../common/attachment-stubs.js';
-import { maxBufferBytesOf } from '../common/read-sizer.js';
-import { mergeResults, missingOf } from '../common/fetch-results.js';
 import type { FetchJob, FetchResult, Refresh } from '../common/downloader.js';
+import { mergeResults, missingOf } from '../common/fetch-results.js';
+import { MIN_LARGE_BYTES, toLackingFiles } from '../common/lacking-files.js';
+import { maxBufferBytesOf } from '../common/read-sizer.js';
 import type { Database, DownloadContext } from '../database.js';
 
 /** The share of the `maxBufferBytes` option for the attachments of a group of several documents. */

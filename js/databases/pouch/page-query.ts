@@ -1,11 +1,11 @@
 // Reads a page of `db.changes()` with several small queries, and filters the rows of each one
 // before it makes the next. A query cannot be cut off, and holds the bodies of all its rows: with
 // `include_docs`, and in the `idb` adapter even without.
-import { ReadSizer } from '../common/read-sizer.js';
 import type { ChangesQuery, ChangesResult } from '../../pouchdb-internals/members.js';
-import { includesDocs, type ChangesOptions } from '../../protocol/changes.js';
+import { type ChangesOptions, includesDocs } from '../../protocol/changes.js';
 import type { FeedRow, Seq } from '../../protocol/types.js';
 import { totalJsonLength } from '../../util/json.js';
+import { ReadSizer } from '../common/read-sizer.js';
 
 /** The target size of a query with bodies. It fits a full query of ordinary documents. */
 const TARGET_QUERY_BYTES = 1_000_000;

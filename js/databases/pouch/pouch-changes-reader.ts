@@ -1,22 +1,22 @@
 // Reads a changes feed with `db.changes()`. This is the plain route.
-import type { PouchSource } from './pouch-source.js';
 import { badShapeError, RestartRequiredError } from '../../core/errors.js';
-import { markAsNetworkError } from '../../http/error-classes.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { markAsNetworkError } from '../../http/error-classes.js';
 import { startInterval } from '../../platform/timers.js';
-import type { ChangesFeed, ChangesQuery, ChangesResult } from '../../pouchdb-internals/members.js';
 import {
   OWN_WRITES_INTERVAL_MS,
   repairSeqCounter,
 } from '../../pouchdb-internals/adapters/per-tab-sequences.js';
+import type { ChangesFeed, ChangesQuery, ChangesResult } from '../../pouchdb-internals/members.js';
 import { includesDocs, isRawFeedRow } from '../../protocol/changes.js';
 import { isSeq, seqNumber } from '../../protocol/sequences.js';
 import type { FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../../util/async.js';
 import { canonicalUrl } from '../../util/url.js';
-import { PageQuery, type QueryResult } from './page-query.js';
+import type { ChangesReader, FeedOptions, FeedPage } from '../common/changes-reader.js';
 import { lateEventWaitMs, readFeed } from '../common/read-feed.js';
-import type { FeedPage, ChangesReader, FeedOptions } from '../common/changes-reader.js';
+import { PageQuery, type QueryResult } from './page-query.js';
+import type { PouchSource } from './pouch-source.js';
 
 /** Rows of a page unless the app sets `batch_size`. Small documents fit into one upload. */
 const DEFAULT_PAGE_ROWS = 1_000;

@@ -4,7 +4,6 @@ import pLimit, { type LimitFunction } from 'p-limit';
 import { hasStatus } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import { captureZone } from '../../platform/timers.js';
-import type { MethodName } from '../../pouchdb-internals/builtin-code.js';
 import {
   assertSameDatabase,
   isKnownToBeDeleted,
@@ -14,7 +13,12 @@ import {
   runningReopen,
 } from '../../pouchdb-internals/adapters/idb-recovery.js';
 import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
+import { guardLevelChanges } from '../../pouchdb-internals/adapters/level-changes.js';
+import { rejectIfLost } from '../../pouchdb-internals/adapters/lost-calls.js';
+import { isOpenInOtherTab } from '../../pouchdb-internals/adapters/per-tab-sequences.js';
+import type { MethodName } from '../../pouchdb-internals/builtin-code.js';
 import { IndexPause } from '../../pouchdb-internals/indexes.js';
+import { reserveListeners } from '../../pouchdb-internals/listener-limit.js';
 import type {
   BulkDocsRequest,
   ChangesQuery,
@@ -23,16 +27,13 @@ import type {
   RevisionRoot,
   WriteOptions,
 } from '../../pouchdb-internals/members.js';
-import { guardLevelChanges } from '../../pouchdb-internals/adapters/level-changes.js';
-import { reserveListeners } from '../../pouchdb-internals/listener-limit.js';
-import { rejectIfLost } from '../../pouchdb-internals/adapters/lost-calls.js';
-import { isOpenInOtherTab } from '../../pouchdb-internals/adapters/per-tab-sequences.js';
 import {
   bulkGetWithHistories,
   getRawReader,
   isWrapped,
   withoutWrappers,
 } from '../../pouchdb-internals/wrappers.js';
+import type { PageParams } from '../../protocol/changes.js';
 import { generationOf } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type {
@@ -50,7 +51,6 @@ import type {
 import { fromCallback, onAbort, throwIfAborted } from '../../util/async.js';
 import { clone } from '../../util/clone.js';
 import { withLock } from '../../util/web-locks.js';
-import type { PageParams } from '../../protocol/changes.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type {
   Downloader,
@@ -58,15 +58,15 @@ import type {
   EditFollower,
   EditFollowerOptions,
 } from '../common/downloader.js';
+import type { TransferSettings, WriteFunction } from '../common/transfer.js';
 import { Database, type DownloadContext, type RevisionTrees } from '../database.js';
+import { CallSlicer } from './call-slicer.js';
 import { CurrentLeaves } from './current-leaves.js';
+import { PendingWrites } from './pending-writes.js';
 import { PouchChangesReader } from './pouch-changes-reader.js';
 import { PouchDownloader } from './pouch-downloader.js';
 import type { PouchSource } from './pouch-source.js';
-import { CallSlicer } from './call-slicer.js';
-import { PendingWrites } from './pending-writes.js';
 import { createPouchWrite } from './pouch-write.js';
-import type { TransferSettings, WriteFunction } from '../common/transfer.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
 const MAX_IDLE_MS = 60_000;

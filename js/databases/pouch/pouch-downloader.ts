@@ -2,23 +2,17 @@
 // for each attachment that the target lacks. It retries no request.
 import pLimit, { type LimitFunction } from 'p-limit';
 import pMap from 'p-map';
-import type { PouchSource } from './pouch-source.js';
-import { findGeneralFailure } from './general-failure.js';
 import { FastSyncError, isMissingRevision, revisionError, throwIfSet } from '../../core/errors.js';
+import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY } from '../../core/options.js';
 import { isNetworkError, markAsNetworkError } from '../../http/error-classes.js';
 import { isHtml } from '../../http/types.js';
-import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY } from '../../core/options.js';
-import { byteLengthOf, type BinaryData } from '../../platform/binary.js';
+import { type BinaryData, byteLengthOf } from '../../platform/binary.js';
 import { hasSafeDocumentPath } from '../../protocol/paths.js';
 import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
 import type { Attachment, Doc, RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
-import { startsAsHtml } from '../common/sniff-html.js';
-import { restoreAttachments } from '../common/repair-attachments.js';
-import { findReusable } from '../common/reuse-attachments.js';
 import { readAttachment, setAttachmentData } from '../common/attachment-stubs.js';
-import { maxBufferBytesOf } from '../common/read-sizer.js';
 import type {
   Downloader,
   DownloaderOptions,
@@ -27,9 +21,15 @@ import type {
   Refresh,
   Undelivered,
 } from '../common/downloader.js';
-import { PouchFetchJob } from './fetch-job.js';
-import { RevisionQueue } from './revision-queue.js';
+import { maxBufferBytesOf } from '../common/read-sizer.js';
+import { restoreAttachments } from '../common/repair-attachments.js';
+import { findReusable } from '../common/reuse-attachments.js';
+import { startsAsHtml } from '../common/sniff-html.js';
 import type { DownloadContext } from '../database.js';
+import { PouchFetchJob } from './fetch-job.js';
+import { findGeneralFailure } from './general-failure.js';
+import type { PouchSource } from './pouch-source.js';
+import { RevisionQueue } from './revision-queue.js';
 
 type PouchContext = DownloadContext & { source: PouchSource };
 

@@ -7,9 +7,9 @@ import type { PouchInstance } from '../../pouchdb-internals/members.js';
 import { takeWholeDocuments } from '../../protocol/leaves.js';
 import type { BulkDocsResult, Doc } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
+import type { WriteFunction } from '../common/transfer.js';
 import type { CallSlicer } from './call-slicer.js';
 import { isolateFailures } from './isolate-failures.js';
-import type { WriteFunction } from '../common/transfer.js';
 
 /**
  * The limits of a write on a page's main thread, in documents. About a third of its duration is one

@@ -1,11 +1,11 @@
 // Calls `bulkGet`, and finds out what its result says about each requested revision.
-import { isolateFailures } from './isolate-failures.js';
-import type { PouchSource } from './pouch-source.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
 import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
+import { isolateFailures } from './isolate-failures.js';
+import type { PouchSource } from './pouch-source.js';
 
 export interface RevisionRead {
   revision: RevisionRef;

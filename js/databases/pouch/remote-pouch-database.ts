@@ -4,12 +4,12 @@ import {
   badShapeError,
   hideMisparsedUrl,
   messageOf,
-  throwIfSet,
   type RequestContext,
+  throwIfSet,
 } from '../../core/errors.js';
-import { isThrottled, markAsNetworkError, mayBeOutage } from '../../http/error-classes.js';
 import type { Log } from '../../core/log.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { isThrottled, markAsNetworkError, mayBeOutage } from '../../http/error-classes.js';
 import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.js';
 import type { Method, PouchInstance } from '../../pouchdb-internals/members.js';
 import {
@@ -36,11 +36,11 @@ import { clone } from '../../util/clone.js';
 import { getProperty, isArrayOf, isRecord } from '../../util/guards.js';
 import { totalJsonLength } from '../../util/json.js';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.js';
-import { findGeneralFailure } from './general-failure.js';
-import { PouchDatabase } from './pouch-database.js';
 import { createObservedAdapter } from '../common/private-adapter.js';
 import type { TransferSettings, WriteFunction } from '../common/transfer.js';
 import type { WriteTally } from '../common/write-tally.js';
+import { findGeneralFailure } from './general-failure.js';
+import { PouchDatabase } from './pouch-database.js';
 
 /** Several of PouchDB's batches share an upload up to this size, a quarter of nginx's default limit. */
 const MAX_JOINED_UPLOAD_BYTES = 250_000;

@@ -1,12 +1,12 @@
 // Reads revisions with attachment stubs ahead of the writer, with one `bulkGet` at a time.
-import type { PouchSource } from './pouch-source.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { Notifier, throwIfAborted } from '../../util/async.js';
 import { totalJsonLength } from '../../util/json.js';
-import { ReadSizer } from '../common/read-sizer.js';
 import { toResult } from '../common/fetch-results.js';
+import { ReadSizer } from '../common/read-sizer.js';
 import type { ReadResult } from './fetch-job.js';
+import type { PouchSource } from './pouch-source.js';
 import { readOutcomes, type RevisionRead } from './read-outcomes.js';
 
 /**

@@ -6,12 +6,12 @@
 //   data of another leaf. It then rejects every write after which that leaf would win.
 // - Both IndexedDB adapters throw in an event handler if they cannot find the data, so that
 //   `getAttachment` never settles.
-import { byteLengthOf, encodeBase64, type BinaryData } from '../../platform/binary.js';
+import { type BinaryData, byteLengthOf, encodeBase64 } from '../../platform/binary.js';
 import { attachmentsOf } from '../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../protocol/types.js';
 import { getProperty, isRecord } from '../../util/guards.js';
-import { openExisting, promisifyRequest, usesIndexedDb } from './indexed-db.js';
 import type { PouchInstance } from '../members.js';
+import { openExisting, promisifyRequest, usesIndexedDb } from './indexed-db.js';
 import { compactsOnWrite } from './level-changes.js';
 
 /** The object store of `idb` that holds attachment data by digest. */

@@ -4,8 +4,8 @@ import { DatabaseDeletedError, inspectError } from '../../core/errors.js';
 import { unrefTimer } from '../../platform/environment.js';
 import { startTimeout } from '../../platform/timers.js';
 import { getString } from '../../util/guards.js';
-import { getIndexedDbName, openExisting, promisifyRequest } from './indexed-db.js';
 import type { PouchInstance } from '../members.js';
+import { getIndexedDbName, openExisting, promisifyRequest } from './indexed-db.js';
 
 /**
  * How long the connection of a successful check stays open. It is notified of a deletion, so calls

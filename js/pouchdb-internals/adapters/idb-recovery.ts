@@ -9,9 +9,9 @@ import {
 import type { Log } from '../../core/log.js';
 import type { ErrorCode } from '../../public-types.js';
 import { fromCallback, sleep } from '../../util/async.js';
+import type { PouchInstance } from '../members.js';
 import { assertSameDatabase, isKnownToBeDeleted } from './idb-identity.js';
 import { usesIndexedDb } from './indexed-db.js';
-import type { PouchInstance } from '../members.js';
 import { repairSeqCounter } from './per-tab-sequences.js';
 
 /**

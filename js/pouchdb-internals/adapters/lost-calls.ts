@@ -3,10 +3,10 @@
 // however long it takes, so only the time in which the database is idle counts.
 import { FastSyncError } from '../../core/errors.js';
 import { sleep } from '../../util/async.js';
+import type { PouchInstance } from '../members.js';
 import { assertSameDatabase } from './idb-identity.js';
 import { isConnectionClosed } from './idb-recovery.js';
 import { usesIndexedDb, waitForWrites } from './indexed-db.js';
-import type { PouchInstance } from '../members.js';
 
 /** The interval between checks of a pending call. Most calls settle before the first one. */
 const CHECK_INTERVAL_MS = 5_000;

@@ -12,8 +12,8 @@ import { globals } from '../../platform/environment.js';
 import { getNumber, isRecord } from '../../util/guards.js';
 import { canonicalUrl } from '../../util/url.js';
 import { holdLock } from '../../util/web-locks.js';
-import { openExisting } from './indexed-db.js';
 import type { PouchInstance } from '../members.js';
+import { openExisting } from './indexed-db.js';
 
 /**
  * How often a live feed checks for this tab's writes at earlier sequences. It bounds their delay.

@@ -1,14 +1,14 @@
 // Reads and writes the checkpoint document of one database, and remembers its last known state.
-import type { Database } from '../../databases/database.js';
 import { hasStatus } from '../../core/errors.js';
+import type { Database } from '../../databases/database.js';
 import type { RetryOptions } from '../../http/retry.js';
 import {
+  type CheckpointDoc,
+  type CheckpointPosition,
   entriesOf,
   findSession,
   isEarlier,
   withEntry,
-  type CheckpointDoc,
-  type CheckpointPosition,
 } from '../../protocol/checkpoint.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted, whenSettled } from '../../util/async.js';

@@ -1,22 +1,22 @@
 // Writes the position of one attempt to both databases, in the background. The position at which a
 // replication resumes may lag behind the documents, but is never ahead of them. Each write also
 // checks that the database was not restored.
-import { isLocal, isPlainRemote } from '../../databases/open.js';
-import type { Database } from '../../databases/database.js';
-import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
-import type { Sample } from '../../databases/common/write-tally.js';
 import { inspectError, RestartRequiredError } from '../../core/errors.js';
-import { isThrottled } from '../../http/error-classes.js';
 import type { Log } from '../../core/log.js';
+import type { Sample } from '../../databases/common/write-tally.js';
+import type { Database } from '../../databases/database.js';
+import { isLocal, isPlainRemote } from '../../databases/open.js';
+import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
+import { isThrottled } from '../../http/error-classes.js';
 import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
 import {
+  type CheckpointDoc,
+  type CheckpointPosition,
   entriesOf,
   findSharedEntry,
   findSharedSeq,
   isEarlier,
-  type CheckpointDoc,
-  type CheckpointPosition,
 } from '../../protocol/checkpoint.js';
 import { leavesOfAll } from '../../protocol/revisions.js';
 import { isRelativeSeq } from '../../protocol/sequences.js';
@@ -28,8 +28,8 @@ import {
   throwIfAborted,
   withGracePeriod,
 } from '../../util/async.js';
-import { CheckpointLog, MAX_SAMPLED_REVISIONS } from './checkpoint-log.js';
 import type { EchoCheck, Echoes } from '../echoes.js';
+import { CheckpointLog, MAX_SAMPLED_REVISIONS } from './checkpoint-log.js';
 import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
 import type { RestoreDetector } from './restore-detector.js';

@@ -7,8 +7,8 @@
 //
 // A position is confirmed, and no longer affected by failures, once the source has stored a
 // checkpoint after reaching it. Any backup then has that position, or lacks that checkpoint.
-import type { Database } from '../../databases/database.js';
 import { RestartRequiredError } from '../../core/errors.js';
+import type { Database } from '../../databases/database.js';
 import { formatSeq } from '../../protocol/sequences.js';
 import type { Seq } from '../../protocol/types.js';
 import { onAbort } from '../../util/async.js';

@@ -2,7 +2,7 @@
 //
 // Filters with the same source text share their checkpoint documents, even if a closure or the user
 // makes them select other changes. A new attempt therefore does not start after its own checkpoint.
-import { findSession, isEarlier, type CheckpointDoc } from '../../protocol/checkpoint.js';
+import { type CheckpointDoc, findSession, isEarlier } from '../../protocol/checkpoint.js';
 import type { Seq } from '../../protocol/types.js';
 
 /** Lives as long as the replication, across its attempts. */

@@ -9,10 +9,10 @@
 // - for revisions that a diff has found, because PouchDB writes a checkpoint after each diff.
 //
 // For such a backup of the source, see feed-guard.ts. For pulled revisions, see echoes.ts.
-import type { Database } from '../../databases/database.js';
+import { RestartRequiredError } from '../../core/errors.js';
 import { findLoss, type Loss, type LossOptions } from '../../databases/common/lost-revisions.js';
 import type { Sample } from '../../databases/common/write-tally.js';
-import { RestartRequiredError } from '../../core/errors.js';
+import type { Database } from '../../databases/database.js';
 import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
 import { withRetries } from '../../http/retry.js';
 import type { CheckpointDoc } from '../../protocol/checkpoint.js';

@@ -1,10 +1,10 @@
 // Decides which replications share a catch-up lock, and which of their checkpoints are valid for
 // other tabs. catch-up-lock.ts explains the lock.
+import type { RemoteState } from '../../pending/remote-state.js';
+import { scopeOf } from '../../pending/scope.js';
 import { globals } from '../../platform/environment.js';
 import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
-import type { RemoteState } from '../../pending/remote-state.js';
-import { scopeOf } from '../../pending/scope.js';
 import { redactedUrl } from '../../util/url.js';
 import { CatchUpLock, type CatchUpLockOptions, type DirectionName } from './catch-up-lock.js';
 

@@ -2,12 +2,13 @@
 // converts them to the form that PouchDB stores.
 import {
   allocateBuffer,
+  type BinaryData,
   byteLengthOf,
+  type Bytes,
   concatBinary,
   isBytes,
   readBytes,
 } from '../../../platform/binary.js';
-import type { BinaryData, Bytes } from '../../../platform/binary.js';
 import { isNodeBuild } from '../../../platform/environment.js';
 import { gunzip } from '../../../platform/gzip.js';
 import { finishDigest, Md5 } from '../../../platform/md5.js';

@@ -9,18 +9,18 @@ import {
   badShapeError,
   isLoginFailure,
   isMissingRevision,
-  requestError,
   type RequestContext,
+  requestError,
 } from '../../../core/errors.js';
 import { isThrottled, mayBeOutage, responseStatusOf } from '../../../http/error-classes.js';
 import {
+  type AdapterInit,
   getHeader,
+  type HttpResponse,
   isHtml,
   JSON_HEADERS,
-  type HttpResponse,
-  type AdapterInit,
 } from '../../../http/types.js';
-import { byteLengthOf, type BinaryData } from '../../../platform/binary.js';
+import { type BinaryData, byteLengthOf } from '../../../platform/binary.js';
 import { computeDigest } from '../../../platform/md5.js';
 import { isDoc, isRawBulkGetResult } from '../../../protocol/bulk-get.js';
 import {
@@ -34,7 +34,7 @@ import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.j
 import type { Attachment, BulkGetRow, Doc } from '../../../protocol/types.js';
 import { getString, isArray } from '../../../util/guards.js';
 import { startsAsHtml } from '../../common/sniff-html.js';
-import { StreamedRequest, type DownloadContext } from '../streamed-request.js';
+import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
 import { AttachmentGet, OPERATION, type ResponseBody } from './attachment-get.js';
 import {
   contradictsDigest,

@@ -7,16 +7,16 @@ import { hasStatus } from '../../../core/errors.js';
 import { bodyOf, readChunks } from '../../../http/body.js';
 import { isPermanent, mayBeOutage } from '../../../http/error-classes.js';
 import { getHeader, type HttpResponse } from '../../../http/types.js';
-import { byteLengthOf, isBytes, type BinaryData } from '../../../platform/binary.js';
+import { type BinaryData, byteLengthOf, isBytes } from '../../../platform/binary.js';
 import { isNodeBuild } from '../../../platform/environment.js';
 import { computeDigest } from '../../../platform/md5.js';
 import { attachmentsOf } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
 import { totalStubBytes } from '../../common/attachment-stubs.js';
+import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
 import { AttachmentBuffer } from './attachment-buffer.js';
 import { isVerifiable } from './integrity.js';
 import type { PartialDownload } from './partial-downloads.js';
-import { StreamedRequest, type DownloadContext } from '../streamed-request.js';
 
 export const OPERATION = 'Fetching attachments';
 

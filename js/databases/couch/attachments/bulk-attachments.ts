@@ -2,18 +2,18 @@
 // multipart, or JSON with the data in base64. Whatever does not arrive intact gets a GET afterwards.
 import type { MultipartHost } from '../../../../pkg/engine.js';
 import { InvalidPartError } from '../../../core/errors.js';
+import type { Log } from '../../../core/log.js';
 import { readChunks } from '../../../http/body.js';
 import { getHeader, type HttpResponse } from '../../../http/types.js';
-import type { Log } from '../../../core/log.js';
 import { createTextDecoder, isBytes } from '../../../platform/binary.js';
 import { docsOf, isDoc } from '../../../protocol/bulk-get.js';
 import { attachmentsOf, revisionKey, revisionOf } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
 import { isString } from '../../../util/guards.js';
+import { bulkGetInit, streamResults } from '../documents/results-stream.js';
+import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
 import { AttachmentBuffer } from './attachment-buffer.js';
 import { receiveBase64, type ReceivedData } from './integrity.js';
-import { StreamedRequest, type DownloadContext } from '../streamed-request.js';
-import { bulkGetInit, streamResults } from '../documents/results-stream.js';
 
 /** The data of a document's attachments, by their names. */
 export type ReceivedAttachments = Map<string, ReceivedData>;

@@ -4,8 +4,12 @@
 // server may store them compressed, or a proxy or the app's `fetch` may decrypt them. Unless the
 // server confirms the former, a second download decides: damage does not recur in the same place.
 import type { Log } from '../../../core/log.js';
-import { base64ToBytes, byteLengthOf, concatBinary } from '../../../platform/binary.js';
-import type { BinaryData } from '../../../platform/binary.js';
+import {
+  base64ToBytes,
+  type BinaryData,
+  byteLengthOf,
+  concatBinary,
+} from '../../../platform/binary.js';
 import { finishDigest, Md5 } from '../../../platform/md5.js';
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import type { Attachment } from '../../../protocol/types.js';

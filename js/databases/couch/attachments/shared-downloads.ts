@@ -1,7 +1,7 @@
 // Lets attachments with the same digest share a download, as in notes from one template.
 //
 // It refers to the latest downloads, which are mostly those that wait in the buffer to be written.
-import { concatBinary, isBytes, type BinaryData } from '../../../platform/binary.js';
+import { type BinaryData, concatBinary, isBytes } from '../../../platform/binary.js';
 import { computeDigest } from '../../../platform/md5.js';
 import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';

@@ -2,31 +2,31 @@
 // planner prefetches across batches, and one buffer covers documents and attachments.
 import pMap from 'p-map';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
-import type { Server } from '../server/server.js';
-import { defaultDownloadLimits, defaultReadSettings, Job } from '../job.js';
-import type { PlannedRequest } from '../planned-request.js';
 import { canGunzip } from '../../../platform/gzip.js';
 import { matchByDocument } from '../../../protocol/bulk-get.js';
 import { averageDocBytes } from '../../../protocol/database-info.js';
 import { attachmentsOf, revisionOf } from '../../../protocol/revisions.js';
 import type { BulkGetResult, DatabaseInfo, Doc, RevisionRef } from '../../../protocol/types.js';
 import { awaitLater, throwIfAborted } from '../../../util/async.js';
-import { restoreAttachments } from '../../common/repair-attachments.js';
 import { totalStubBytes } from '../../common/attachment-stubs.js';
-import { maxBufferBytesOf } from '../../common/read-sizer.js';
 import type {
   Downloader,
   DownloaderOptions,
   FetchJob,
   FetchResult,
 } from '../../common/downloader.js';
+import { maxBufferBytesOf } from '../../common/read-sizer.js';
+import { restoreAttachments } from '../../common/repair-attachments.js';
+import type { DownloadContext } from '../../database.js';
 import { BulkAttachmentRequest } from '../attachments/bulk-attachments.js';
+import { findSharingDocs } from '../attachments/shared-downloads.js';
+import { defaultDownloadLimits, defaultReadSettings, Job } from '../job.js';
+import type { PlannedRequest } from '../planned-request.js';
+import type { Server } from '../server/server.js';
+import { primePreflight } from './prime-preflight.js';
 import { readRevisions } from './read-revisions.js';
 import type { ResultsPart } from './results-stream.js';
 import { RevisionDownload } from './revision-download.js';
-import { findSharingDocs } from '../attachments/shared-downloads.js';
-import type { DownloadContext } from '../../database.js';
-import { primePreflight } from './prime-preflight.js';
 
 /** Documents that are looked up in the target at once. */
 const MAX_CONCURRENT_LOOKUPS = 20;

@@ -3,20 +3,20 @@
 // The planner decides the size, concurrency and retries of the requests, and restores their order.
 // Unlike in a replication, the caller's options fix the query, and the server's results are
 // returned as they are, including those for missing revisions.
-import type { Server } from '../server/server.js';
-import { defaultReadSettings, Job } from '../job.js';
-import type { PlannedRequest } from '../planned-request.js';
 import { badShapeError } from '../../../core/errors.js';
+import type { StatsCollector } from '../../../core/stats.js';
 import { isTimeout } from '../../../http/error-classes.js';
 import { decodeBase64 } from '../../../platform/binary.js';
 import type { BulkGetQuery } from '../../../pouchdb-internals/members.js';
 import { docsOf, isBulkGetResult } from '../../../protocol/bulk-get.js';
 import type { BulkGetEntry, BulkGetResponse, BulkGetResult } from '../../../protocol/types.js';
-import type { StatsCollector } from '../../../core/stats.js';
 import { isArrayOf } from '../../../util/guards.js';
-import { StreamedRequest } from '../streamed-request.js';
-import { bulkGetInit, streamResults, type ResultsPart } from './results-stream.js';
+import { defaultReadSettings, Job } from '../job.js';
+import type { PlannedRequest } from '../planned-request.js';
 import { postOnce } from '../post-once.js';
+import type { Server } from '../server/server.js';
+import { StreamedRequest } from '../streamed-request.js';
+import { bulkGetInit, type ResultsPart, streamResults } from './results-stream.js';
 
 const OPERATION = 'Fetching documents';
 

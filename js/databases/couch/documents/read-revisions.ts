@@ -3,8 +3,8 @@
 import {
   badShapeError,
   isMissingRevision,
-  requestError,
   type RequestContext,
+  requestError,
 } from '../../../core/errors.js';
 import { ACCEPT_JSON } from '../../../http/types.js';
 import type { Method } from '../../../pouchdb-internals/members.js';
@@ -14,8 +14,8 @@ import { documentPath, hasSafeDocumentPath } from '../../../protocol/paths.js';
 import { generationOf } from '../../../protocol/revisions.js';
 import type { BulkGetEntry, BulkGetResult, RevisionRef } from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';
-import { StreamedRequest, type DownloadContext } from '../streamed-request.js';
-import { bulkGetInit, streamResults, type ResultsPart } from './results-stream.js';
+import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
+import { bulkGetInit, type ResultsPart, streamResults } from './results-stream.js';
 
 const OPERATION = 'Fetching documents';
 

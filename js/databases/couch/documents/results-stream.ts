@@ -1,7 +1,7 @@
 // Reads the JSON response to a `_bulk_get` request while it arrives.
 import { badShapeError } from '../../../core/errors.js';
 import { parseJsonResponse, streamText } from '../../../http/body.js';
-import { JSON_HEADERS, type AdapterInit, type HttpResponse } from '../../../http/types.js';
+import { type AdapterInit, type HttpResponse, JSON_HEADERS } from '../../../http/types.js';
 import { yieldToEventLoop } from '../../../platform/environment.js';
 import { isBulkGetResult } from '../../../protocol/bulk-get.js';
 import type { BulkGetEntry, BulkGetResult } from '../../../protocol/types.js';

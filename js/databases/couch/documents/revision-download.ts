@@ -2,26 +2,26 @@
 //
 // Its documents arrive with stubs. The data of each comes from the target if that has the same
 // bytes, and otherwise from the request that the planner chooses.
-import type { Database } from '../../database.js';
-import type { Server } from '../server/server.js';
-import type { Outcome } from '../planned-request.js';
 import { inspectError, revisionError } from '../../../core/errors.js';
+import type { LackingFiles } from '../../../core/progress.js';
 import type { BinaryData } from '../../../platform/binary.js';
 import { isWrapped } from '../../../pouchdb-internals/wrappers.js';
 import type { RevisionOutcome } from '../../../protocol/bulk-get.js';
 import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc, RevisionRef } from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';
-import { AttachmentDownload, type SharedResponses } from '../attachments/attachment-download.js';
-import { integrityCheckerOf } from '../attachments/integrity.js';
-import type { LackingFiles } from '../../../core/progress.js';
+import { setAttachmentData, totalStubBytes } from '../../common/attachment-stubs.js';
+import type { DownloaderOptions, FetchResult } from '../../common/downloader.js';
+import { addOutcome } from '../../common/fetch-results.js';
 import { toLackingFiles } from '../../common/lacking-files.js';
 import { findReusable, type ReadFromTarget } from '../../common/reuse-attachments.js';
-import { setAttachmentData, totalStubBytes } from '../../common/attachment-stubs.js';
-import { addOutcome } from '../../common/fetch-results.js';
-import type { DownloadContext } from '../streamed-request.js';
-import type { DownloaderOptions, FetchResult } from '../../common/downloader.js';
+import type { Database } from '../../database.js';
+import { AttachmentDownload, type SharedResponses } from '../attachments/attachment-download.js';
 import type { ReceivedAttachments } from '../attachments/bulk-attachments.js';
+import { integrityCheckerOf } from '../attachments/integrity.js';
+import type { Outcome } from '../planned-request.js';
+import type { Server } from '../server/server.js';
+import type { DownloadContext } from '../streamed-request.js';
 
 const UNREAD: RevisionOutcome = { type: 'error', error: 'the revision was not read' };
 

@@ -4,14 +4,14 @@
 // responses can be cut off. From CouchDB, a backlog is then read in pages that are as large as the
 // memory limit allows. If such a large page fails, ordinary ones take over.
 import { hasStatus } from '../../../core/errors.js';
-import { retry, type FailedTry } from '../../../http/retry.js';
+import { type FailedTry, retry } from '../../../http/retry.js';
 import type { ChangesResponse } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
 import type { FeedOptions } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import type { ChangeBuffer } from './change-buffer.js';
 import type { FeedClient, FeedRequest } from './feed-client.js';
-import { firstTry, type FeedRetrier } from './feed-retrier.js';
+import { type FeedRetrier, firstTry } from './feed-retrier.js';
 import type { PageSizer } from './page-sizer.js';
 import { RepeatedStart } from './repeated-start.js';
 import type { RowReceiver } from './row-receiver.js';

@@ -1,7 +1,6 @@
 // Holds the rows that were read from a server's changes feed until they are taken as pages.
 import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
-import { FIRST_PAGE_ROWS } from '../../common/changes-reader.js';
-import type { FeedPage } from '../../common/changes-reader.js';
+import { type FeedPage, FIRST_PAGE_ROWS } from '../../common/changes-reader.js';
 
 export class ChangeBuffer {
   /** The app's `batch_size`. If it is set, pages have that size, as PouchDB's batches do. */

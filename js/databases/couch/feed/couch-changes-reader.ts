@@ -3,7 +3,7 @@
 import { buildChangesRequest, includesDocs } from '../../../protocol/changes.js';
 import { formatSeq } from '../../../protocol/sequences.js';
 import { Notifier, throwIfAborted } from '../../../util/async.js';
-import type { FeedPage, ChangesReader, FeedOptions } from '../../common/changes-reader.js';
+import type { ChangesReader, FeedOptions, FeedPage } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import { BacklogReader } from './backlog-reader.js';
 import { ChangeBuffer } from './change-buffer.js';

@@ -9,11 +9,11 @@ import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
 import {
   buildChangesPath,
   buildChangesRequest,
-  isRawFeedRow,
-  parseChangesResponse,
   type ChangesRequest,
   type ChangesResponse,
+  isRawFeedRow,
   type PageParams,
+  parseChangesResponse,
 } from '../../../protocol/changes.js';
 import { isSeq } from '../../../protocol/sequences.js';
 import type { RawFeedRow } from '../../../protocol/types.js';

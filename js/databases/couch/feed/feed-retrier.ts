@@ -1,6 +1,6 @@
 // Applies the rule in `failure-rule.ts`: adjusts the next request for a feed, and delays it.
 import { isTimeout } from '../../../http/error-classes.js';
-import { mayBeRateLimited, type FailedTry } from '../../../http/retry.js';
+import { type FailedTry, mayBeRateLimited } from '../../../http/retry.js';
 import type { Notifier } from '../../../util/async.js';
 import type { FeedOptions } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';

@@ -5,15 +5,15 @@
 // follows, which the server responds to at once. The feed only fails if that fails too.
 import { nextPollDelayMs, stopPolling, tryAcquireSlot } from '../../../http/longpoll-slots.js';
 import { retry } from '../../../http/retry.js';
-import { parseChangesResponse, type ChangesResponse } from '../../../protocol/changes.js';
+import { type ChangesResponse, parseChangesResponse } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
-import { onAbort, throwIfAborted, type Notifier } from '../../../util/async.js';
+import { type Notifier, onAbort, throwIfAborted } from '../../../util/async.js';
 import { originOf } from '../../../util/url.js';
 import type { FeedOptions } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import type { ChangeBuffer } from './change-buffer.js';
 import type { FeedClient, FeedRequest } from './feed-client.js';
-import { firstTry, type FeedRetrier } from './feed-retrier.js';
+import { type FeedRetrier, firstTry } from './feed-retrier.js';
 import type { PageSizer } from './page-sizer.js';
 import type { RowReceiver } from './row-receiver.js';
 

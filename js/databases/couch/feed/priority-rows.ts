@@ -4,10 +4,10 @@ import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
 import {
   buildChangesPath,
   buildChangesRequest,
+  type ChangesOptions,
   createChangeFilter,
   isRawFeedRow,
   toChangesOptions,
-  type ChangesOptions,
 } from '../../../protocol/changes.js';
 import { leavesOf } from '../../../protocol/revisions.js';
 import type { DocLeaves } from '../../../protocol/types.js';

@@ -1,19 +1,19 @@
 // Runs the plugin's own reader of a server's feed below the wrappers of `db.changes`, such as those
 // of transform-pouch. That keeps its retries and timeouts. If a wrapper asks for other changes than
 // that reader delivers, the feed has to be read with `db.changes()` instead.
-import type { Server } from '../server/server.js';
 import { RestartRequiredError } from '../../../core/errors.js';
 import {
-  getEventEmitterClass,
   type ChangesFeed,
   type ChangesQuery,
+  getEventEmitterClass,
 } from '../../../pouchdb-internals/members.js';
 import { withWrappers } from '../../../pouchdb-internals/wrappers.js';
 import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
 import { awaitLater } from '../../../util/async.js';
 import { clone } from '../../../util/clone.js';
+import type { ChangesReader, FeedOptions, FeedPage } from '../../common/changes-reader.js';
 import { lateEventWaitMs, readFeed } from '../../common/read-feed.js';
-import type { FeedPage, ChangesReader, FeedOptions } from '../../common/changes-reader.js';
+import type { Server } from '../server/server.js';
 
 export interface WrappedReaderOptions extends FeedOptions {
   source: Server;

@@ -8,7 +8,7 @@ import { isCouchDBSeq } from '../../../protocol/sequences.js';
 import type { Seq } from '../../../protocol/types.js';
 import { canonicalUrl } from '../../../util/url.js';
 import type { InfoCache } from './info-cache.js';
-import { OPTIONAL_RETRY_MS, type MetadataRequests } from './metadata-requests.js';
+import { type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
 
 export interface IdentityOptions {
   /** The app's instance. */

@@ -1,5 +1,5 @@
 // Requests and caches the result of `GET /db`. As in PouchDB, that also creates a missing database.
-import { requestError, statusError, type RequestContext } from '../../../core/errors.js';
+import { type RequestContext, requestError, statusError } from '../../../core/errors.js';
 import type { Log } from '../../../core/log.js';
 import type { HttpClient } from '../../../http/client.js';
 import { Deadline } from '../../../http/deadline.js';
@@ -12,7 +12,7 @@ import { resolveWithin } from '../../../util/async.js';
 import { getProperty } from '../../../util/guards.js';
 import type { Endpoint } from '../../common/private-adapter.js';
 import type { Capabilities } from './capabilities.js';
-import { OPTIONAL_RETRY_MS, type MetadataRequests } from './metadata-requests.js';
+import { type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
 
 const OPERATION = 'Reading the database information';
 

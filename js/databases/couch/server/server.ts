@@ -14,10 +14,10 @@ import type { EarlyResults } from '../../../http/results-parser.js';
 import { markConnectionsStale } from '../../../http/stale-connections.js';
 import { Transport } from '../../../http/transport.js';
 import {
-  getHeader,
-  isHtml,
   type AdapterInit,
+  getHeader,
   type HttpResponse,
+  isHtml,
   type RequestBody,
   type RequestSettings,
 } from '../../../http/types.js';
@@ -36,7 +36,7 @@ import { maxBufferBytesOf } from '../../common/read-sizer.js';
 import { PartialDownloads } from '../attachments/partial-downloads.js';
 import { SharedDownloads } from '../attachments/shared-downloads.js';
 import { findBypassedCode } from './bypassed-code.js';
-import { capabilitiesOf, type Capabilities } from './capabilities.js';
+import { type Capabilities, capabilitiesOf } from './capabilities.js';
 import { explainError } from './explain-error.js';
 import { HealthProbe } from './health-probe.js';
 import { Identity } from './identity.js';

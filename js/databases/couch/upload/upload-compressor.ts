@@ -4,8 +4,8 @@
 // Other requests are never compressed. A gateway that cannot read a `_revs_diff` request could
 // report that nothing is missing, and those documents would never be uploaded.
 import { hasStatus, inspectError, isLoginFailure } from '../../../core/errors.js';
-import { hasErrorClass } from '../../../http/error-classes.js';
 import type { Log } from '../../../core/log.js';
+import { hasErrorClass } from '../../../http/error-classes.js';
 import type { Bytes } from '../../../platform/binary.js';
 import { gzip } from '../../../platform/gzip.js';
 import type { DiffFunction } from '../../../protocol/diff-result.js';

@@ -3,11 +3,11 @@
 // Attachments are inlined as base64, as in PouchDB. `multipart/related` would be smaller, but a
 // gateway that only reads JSON stores an empty revision for it, which can become the winner.
 import {
+  type BinaryData,
   byteLengthOf,
   encodeBase64,
   encodeBase64InParts,
   isBytes,
-  type BinaryData,
 } from '../../../platform/binary.js';
 import { isNodeBuild } from '../../../platform/environment.js';
 import { uploadedAttachmentsOf } from '../../../protocol/bulk-docs.js';

@@ -17,9 +17,9 @@ import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/
 import type { Attachment, Doc } from '../../../protocol/types.js';
 import { totalStubBytes } from '../../common/attachment-stubs.js';
 import type { WriteRequest } from '../../common/transfer.js';
+import { lookUp } from '../post-once.js';
 import type { Server } from '../server/server.js';
 import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.js';
-import { lookUp } from '../post-once.js';
 
 const OPERATION = 'Looking up attachments';
 

@@ -3,22 +3,22 @@
 // Attachments that the server has are sent as stubs. If that fails, the document is sent as PouchDB
 // would send it, before any later one.
 import { isDenial, RestartRequiredError } from '../../../core/errors.js';
+import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
 import { isPermanent } from '../../../http/error-classes.js';
 import { retryAfterOf } from '../../../http/retry-delays.js';
-import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
 import type { DiffFunction } from '../../../protocol/diff-result.js';
 import { attachmentsOf, docsToLeaves, revisionOf } from '../../../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
 import { MIN_LARGE_BYTES } from '../../common/lacking-files.js';
+import type { TransferSettings, WriteRequest } from '../../common/transfer.js';
+import type { WriteTally } from '../../common/write-tally.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
-import type { TransferSettings, WriteRequest } from '../../common/transfer.js';
 import type { Server } from '../server/server.js';
-import { UploadCompressor, type BulkDocsRequest } from './upload-compressor.js';
+import { type BulkDocsRequest, UploadCompressor } from './upload-compressor.js';
 import { binaryByteLengthOf, UploadEncoder } from './upload-encoding.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
-import type { WriteTally } from '../../common/write-tally.js';
 
 const OPERATION = 'Writing documents';
 
