@@ -6,14 +6,16 @@ import { globals } from '../platform/environment.js';
 import type { HttpResponse } from './types.js';
 
 /**
- * Whether the global `fetch` is implemented in JavaScript. Sentry and zone.js make their wrappers
- * show the source text of the function that they observe, so they count as that function. So does
- * whatwg-fetch, which marks itself as a polyfill.
+ * Whether the global `fetch` is implemented in JavaScript, or shadowed by another function. Sentry
+ * and zone.js make their wrappers show the source text of the function that they observe, so they
+ * count as that function. So does whatwg-fetch, which marks itself as a polyfill.
  */
 export function isGlobalFetchReplaced(): boolean {
-  const { fetch } = globals;
-  const isPolyfill = fetch !== undefined && Reflect.get(fetch, 'polyfill') === true;
-  return !isPolyfill && !isNativeFunction(fetch, 'fetch');
+  const { fetch: globalFetch } = globals;
+  const isPolyfill = globalFetch !== undefined && Reflect.get(globalFetch, 'polyfill') === true;
+  if (!isPolyfill && !isNativeFunction(globalFetch, 'fetch')) return true;
+  // PouchDB calls whatever has this name: a script may have declared it, or a bundler injected it.
+  return fetch !== globalFetch;
 }
 
 /** Whether a function has created the response, instead of passing on that of the platform. */

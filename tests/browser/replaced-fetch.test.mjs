@@ -102,6 +102,32 @@ inEachBrowser((browser) => {
     assert.equal(couch.countRequests(ATTACHMENT_GET), 0);
   });
 
+  test(`${browser.name}: a variable that shadows the global fetch gets every request`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: makeDocsWithPhoto(2, 2000) });
+    const tab = await openTab(t, browser);
+    await tab.page.evaluate(() => {
+      const script = document.createElement('script');
+      script.textContent = `const fetch = (url, init) => {
+        init.headers.set('authorization', 'Bearer token');
+        return globalThis.fetch(url, init);
+      };`;
+      document.head.append(script);
+    });
+    await tab.call('open', 'plugin', 'indexeddb');
+    await tab.call('bulkDocs', 'plugin', makeDocs(5, 100));
+
+    const { error } = await tab.call('replicate', 'plugin', 'sync', url);
+
+    assert.ifError(error);
+    assertSameDatabase(takeServerSnapshot(database), await tab.snapshot('plugin'));
+    const requests = couch.log.filter(({ method }) => method !== 'OPTIONS');
+    const bypassing = requests.filter(({ headers }) => !headers.authorization);
+    assert.deepEqual(
+      bypassing.map(({ path }) => path),
+      [],
+    );
+  });
+
   for (const kind of ['text', 'boundText', 'proxiedText', 'observer', 'disguisedObserver']) {
     const isTrusted = kind === 'disguisedObserver';
     test(`${browser.name}: uploads ${isTrusted ? 'binary bodies' : 'only JSON'} with the "${kind}" fetch`, async (t) => {
