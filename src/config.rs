@@ -47,7 +47,7 @@ pub enum Kind {
     ///
     /// They pass through the planner because a rate limit counts them too: they wait for its pause,
     /// and if one of them is throttled, the other jobs slow down.
-    Check,
+    PostOnce,
 }
 
 impl Kind {
@@ -56,7 +56,7 @@ impl Kind {
         match self {
             Self::Read(ReadSettings { limits, .. }) | Self::Attachment(limits) => limits.priority,
             Self::Write(priority) => *priority,
-            Self::Diff | Self::Check => Priority::Normal,
+            Self::Diff | Self::PostOnce => Priority::Normal,
         }
     }
 
@@ -64,7 +64,7 @@ impl Kind {
     pub fn download_limits(&self) -> Option<&DownloadLimits> {
         match self {
             Self::Read(ReadSettings { limits, .. }) | Self::Attachment(limits) => Some(limits),
-            Self::Diff | Self::Write(_) | Self::Check => None,
+            Self::Diff | Self::Write(_) | Self::PostOnce => None,
         }
     }
 
@@ -72,7 +72,7 @@ impl Kind {
     pub fn read_settings(&self) -> Option<&ReadSettings> {
         match self {
             Self::Read(settings) => Some(settings),
-            Self::Diff | Self::Attachment(_) | Self::Write(_) | Self::Check => None,
+            Self::Diff | Self::Attachment(_) | Self::Write(_) | Self::PostOnce => None,
         }
     }
 
@@ -80,7 +80,7 @@ impl Kind {
     pub(crate) fn max_failures(&self) -> Option<u32> {
         match self {
             Self::Read(settings) => settings.max_failures,
-            Self::Check => Some(1),
+            Self::PostOnce => Some(1),
             Self::Diff | Self::Attachment(_) | Self::Write(_) => None,
         }
     }

@@ -20,7 +20,7 @@
 //! - everything about the feed, checkpoints, information about the server, and the batches that
 //!   become jobs;
 //! - what depends on the contents of documents: request bodies, stubs and compression in an upload,
-//!   and when a [lookup](request::Lookup) or another [check](config::Kind::Check) is needed;
+//!   and when a [lookup](request::Lookup) or another [single POST](config::Kind::PostOnce) is needed;
 //! - the steps within the request for one attachment: its path, `Range`, and another download of
 //!   damaged data;
 //! - the path and query of requests other than `_bulk_get`, and the query of the app's own

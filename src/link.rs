@@ -83,7 +83,7 @@ impl Link {
 
     pub(crate) fn congestion(&self, kind: &Kind) -> &Congestion {
         match kind {
-            Kind::Diff | Kind::Check => &self.diffs,
+            Kind::Diff | Kind::PostOnce => &self.diffs,
             Kind::Read(_) | Kind::Attachment(_) => &self.downloads,
             Kind::Write(_) => &self.writes,
         }
@@ -91,7 +91,7 @@ impl Link {
 
     pub(crate) fn congestion_mut(&mut self, kind: &Kind) -> &mut Congestion {
         match kind {
-            Kind::Diff | Kind::Check => &mut self.diffs,
+            Kind::Diff | Kind::PostOnce => &mut self.diffs,
             Kind::Read(_) | Kind::Attachment(_) => &mut self.downloads,
             Kind::Write(_) => &mut self.writes,
         }
@@ -102,7 +102,7 @@ impl Link {
         match kind {
             Kind::Diff => Some(&self.diff_size),
             Kind::Write(_) => Some(&self.write_size),
-            Kind::Read(_) | Kind::Attachment(_) | Kind::Check => None,
+            Kind::Read(_) | Kind::Attachment(_) | Kind::PostOnce => None,
         }
     }
 
@@ -110,7 +110,7 @@ impl Link {
         match kind {
             Kind::Diff => Some(&mut self.diff_size),
             Kind::Write(_) => Some(&mut self.write_size),
-            Kind::Read(_) | Kind::Attachment(_) | Kind::Check => None,
+            Kind::Read(_) | Kind::Attachment(_) | Kind::PostOnce => None,
         }
     }
 }

@@ -44,7 +44,7 @@ pub enum Method {
     /// PouchDB's `_bulk_docs`.
     Write,
     /// A request that the host has composed.
-    Check,
+    PostOnce,
 }
 
 impl Method {
@@ -55,7 +55,7 @@ impl Method {
             Self::ReadLatest => Some(Self::ReadSingle),
             Self::MultipartAttachments => Some(Self::InlineAttachments),
             Self::InlineAttachments => Some(Self::Attachment),
-            Self::Diff | Self::ReadSingle | Self::Attachment | Self::Write | Self::Check => None,
+            Self::Diff | Self::ReadSingle | Self::Attachment | Self::Write | Self::PostOnce => None,
         }
     }
 
@@ -124,7 +124,7 @@ impl Request {
             | Method::ReadSingle
             | Method::Attachment
             | Method::Write
-            | Method::Check => return None,
+            | Method::PostOnce => return None,
         };
         let quorum = if self.single_replica { "&r=1" } else { "" };
         Some(String::from("_bulk_get?") + query + quorum)
@@ -132,7 +132,7 @@ impl Request {
 }
 
 /// The purpose of a read that the host needs, because of what it has found in documents. It sends
-/// the read as a [`Method::Check`], or as a step of a [`Method::Attachment`].
+/// the read as a [`Method::PostOnce`], or as a step of a [`Method::Attachment`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookup {
     /// No documents. A browser caches a CORS preflight by its URL, so this has the query of the

@@ -34,8 +34,8 @@ impl rlsf::GlobalTlsfOptions for SmallAllocator {
 #[global_allocator]
 static ALLOCATOR: rlsf::GlobalTlsf<SmallAllocator> = rlsf::GlobalTlsf::new();
 
-/// Plans and sends the requests to one remote database. `Event` in src/planner.rs documents what
-/// its methods report.
+/// Plans and sends the requests to one remote database. `Event` in src/planner/messages.rs
+/// documents what its methods report.
 #[wasm_bindgen]
 pub struct Engine {
     driver: Driver,

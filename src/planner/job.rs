@@ -148,7 +148,7 @@ impl Job {
             Kind::Read(_) => Method::ReadLatest,
             Kind::Attachment(_) => Method::Attachment,
             Kind::Write(_) => Method::Write,
-            Kind::Check => Method::Check,
+            Kind::PostOnce => Method::PostOnce,
         };
         if self.state.queue.item_count() == 0 {
             self.recovery.reset_counts();
@@ -188,14 +188,15 @@ impl Job {
             .read_settings()
             .is_some_and(|settings| settings.is_couchdb);
         // An attachment that one replica lacks gets a GET, which waits for a quorum.
-        let has_one_replica = is_couchdb && link.methods.is_available(Method::ReadOneReplica, now);
+        let may_ask_one_replica =
+            is_couchdb && link.methods.is_available(Method::ReadOneReplica, now);
         let request = Request {
             id: RequestId(self.state.request_count),
             method: batch.method,
             items: batch.keys.iter().map(|key| key.item).collect(),
             attachment: batch.keys[0].attachment,
             single_replica: batch.method == Method::ReadOneReplica
-                || (batch.method.is_bulk_attachments() && has_one_replica),
+                || (batch.method.is_bulk_attachments() && may_ask_one_replica),
             timeout: self.timeout_for(&batch, link),
             max_response_bytes: reads::max_response_bytes(kind, &batch, link),
         };
@@ -234,7 +235,7 @@ impl Job {
         match batch.method {
             // Only a `fetch` that buffers responses hides the progress of a download.
             Method::Attachment if failures == 0 || has_shown_progress => stall_timeout,
-            Method::Attachment | Method::Check => slowest_transfer,
+            Method::Attachment | Method::PostOnce => slowest_transfer,
             _ if congestion.has_item_timed_out() => slowest_transfer * EXTENDED_TIMEOUT_FACTOR,
             _ => slowest_transfer * 2_u32.saturating_pow(failures).min(EXTENDED_TIMEOUT_FACTOR),
         }

@@ -24,7 +24,7 @@ pub(super) fn config_from_js(settings: &JobSettings) -> Result<JobConfig, JsErro
         "read" => Kind::Read(read_settings_from_js(settings.unchecked_ref())),
         "attachment" => Kind::Attachment(limits_from_js(settings.unchecked_ref())),
         "write" => Kind::Write(priority_from_js(settings.unchecked_ref())),
-        "check" => Kind::Check,
+        "postOnce" => Kind::PostOnce,
         name => return Err(unknown_name("kind of job", name)),
     };
     Ok(JobConfig {

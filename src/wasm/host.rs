@@ -55,8 +55,8 @@ js_properties! {
 }
 
 js_methods! {
-    /// Runs the commands of one job. `Command` in src/planner.rs documents them. If a method throws
-    /// or rejects, or resolves with an unknown name, the engine becomes unusable.
+    /// Runs the commands of one job. `Command` in src/planner/messages.rs documents them. If a
+    /// method throws or rejects, or resolves with an unknown name, the engine becomes unusable.
     interface JobHost {
         /// Resolves when the request has ended. Once it may be sent, the host calls `fetch`, unless
         /// it has to use that of the app or of PouchDB.

@@ -7,7 +7,7 @@ export type JobKind =
   | ({ kind: 'read' } & JobPriority & DownloadLimits & ReadSettings)
   | ({ kind: 'attachment' } & JobPriority & DownloadLimits)
   | ({ kind: 'write' } & JobPriority)
-  | { kind: 'check' };
+  | { kind: 'postOnce' };
 
 /** An endpoint with its parameters. `Method` in src/request.rs documents them. */
 export type RequestMethod =
@@ -19,7 +19,7 @@ export type RequestMethod =
   | 'inlineAttachments'
   | 'attachment'
   | 'write'
-  | 'check';
+  | 'postOnce';
 
 /** The purpose of a read that the host needs. `Lookup` in src/request.rs documents them. */
 export type Lookup =

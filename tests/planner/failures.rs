@@ -22,7 +22,7 @@ fn fails_the_job_soon_and_blames_no_item_while_the_probe_fails() {
         Kind::Diff,
         Kind::Read(ReadSettings::default()),
         Kind::Write(Priority::Normal),
-        Kind::Check,
+        Kind::PostOnce,
     ] {
         for (failure, health) in [
             (Network.into(), Health::Down),
@@ -71,7 +71,7 @@ fn stops_at_the_hosts_limit_on_failures() {
 
 #[test]
 fn never_repeats_a_check() {
-    let mut harness = Harness::new(JobConfig::new(Kind::Check), 1);
+    let mut harness = Harness::new(JobConfig::new(Kind::PostOnce), 1);
     assert_eq!(harness.serve(Network, |_| true).len(), 1);
     assert!(harness.has_failed());
 }

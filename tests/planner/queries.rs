@@ -61,7 +61,7 @@ fn sends_no_quorum_to_another_server() {
 
 #[test]
 fn has_no_path_for_other_endpoints() {
-    for kind in [Kind::Diff, Kind::Write(Priority::Normal), Kind::Check] {
+    for kind in [Kind::Diff, Kind::Write(Priority::Normal), Kind::PostOnce] {
         let request = Harness::new(JobConfig::new(kind), 1).expect_one_request();
         assert_eq!(request.bulk_get_path(), None);
     }

@@ -110,7 +110,7 @@ prop_compose! {
             streams_responses,
             ..ReadSettings::default()
         };
-        JobConfig::new([Kind::Read(settings), Kind::Diff, Kind::Attachment(limits), Kind::Write(priority), Kind::Check][kind])
+        JobConfig::new([Kind::Read(settings), Kind::Diff, Kind::Attachment(limits), Kind::Write(priority), Kind::PostOnce][kind])
     }
 }
 
@@ -145,8 +145,8 @@ proptest! {
         mut workloads in collection::vec(arbitrary_workload(), 1..5),
         seed in any::<u64>(),
     ) {
-        // A check ends with its first failure.
-        workloads.retain(|workload| workload.config.kind != Kind::Check);
+        // A single POST ends with its first failure.
+        workloads.retain(|workload| workload.config.kind != Kind::PostOnce);
         for host in Simulation::new(&server, Faults::NONE, workloads, seed).run() {
             prop_assert!(!host.has_failed());
             for item in host.incomplete_deliveries() {

@@ -87,7 +87,7 @@ impl Server {
         let data_bytes = self.attachment_bytes();
         match kind {
             Kind::Read(_) => 0,
-            Kind::Diff | Kind::Check => 80,
+            Kind::Diff | Kind::PostOnce => 80,
             Kind::Attachment(_) => self.attachment_sizes[0],
             Kind::Write(_) if self.has_attachments(item) => self.doc_bytes + data_bytes * 4 / 3,
             Kind::Write(_) => self.doc_bytes,
@@ -209,7 +209,7 @@ fn inject_fault(server: &Server, request: &Request, rng: &mut Rng) -> Response {
         }
         5..8 if response.failure.is_none() => {
             response.outcomes[position].1 = match method {
-                Method::Diff | Method::Check => Outcome::Done,
+                Method::Diff | Method::PostOnce => Outcome::Done,
                 Method::Attachment => Outcome::Missing,
                 // The data does not match its digest.
                 _ if is_bulk_attachments(method) => server.stubs(),

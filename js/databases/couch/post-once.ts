@@ -16,7 +16,7 @@ export async function postOnce(
   let response = {};
   const job = new Job<string>({
     server,
-    settings: { kind: 'check' },
+    settings: { kind: 'postOnce' },
     send: async (planned) => {
       response = await planned.postJson(path, body, { timeoutMs: undefined, ...request });
       planned.report(planned.items);

@@ -68,7 +68,7 @@ async function startDownload(source, path = 'a/photo', isAttachment = true) {
   }
   const job = new Job({
     server: source.server,
-    settings: { kind: 'check' },
+    settings: { kind: 'postOnce' },
     send,
     signal: controller.signal,
   });
