@@ -45,7 +45,7 @@ export interface PartHeaders {
   contentLength: number | undefined;
 }
 
-/** Sends a GET or POST with `scope.fetch`, and includes the user's cookies. */
+/** Sends a GET or POST with `scope.fetch`, and includes the user's cookies. Other methods reject. */
 export type EngineFetch = (
   scope: typeof globalThis,
   url: string,
