@@ -1,7 +1,6 @@
 // The interface of a database, which is all that the pipeline knows of one. couch/ implements it
 // with the plugin's own requests, and pouch/ with the methods of the app's PouchDB instance. open.ts
 // chooses between them. The defaults here are for a database without the ability in question.
-import { RestartRequiredError } from '../core/errors.js';
 import type { Log } from '../core/log.js';
 import type { LackingFiles } from '../core/progress.js';
 import type { OutageDetector } from '../http/outage-detector.js';
@@ -10,9 +9,9 @@ import { findUnreadableAttachments } from '../pouchdb-internals/adapters/attachm
 import type { MethodName } from '../pouchdb-internals/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb-internals/members.js';
 import {
+  hasCustomFeed,
   isBuiltinHttpMethod,
   isBuiltinMethod,
-  isWrapped,
   withWrappers,
 } from '../pouchdb-internals/wrappers.js';
 import type { PageParams } from '../protocol/changes.js';
@@ -108,14 +107,11 @@ export abstract class Database {
   }
 
   /**
-   * Call this before each request of the planned route, and before a prefetched result is used.
+   * Call this before a prefetched result is used.
    *
-   * @throws {RestartRequiredError} if the engine has trapped, or the app has replaced a method.
+   * @throws {RestartRequiredError} if {@link whyUnusable} is set.
    */
-  assertUsable(): void {
-    const reason = this.whyUnusable;
-    if (reason) throw new RestartRequiredError(reason);
-  }
+  assertUsable(): void {}
 
   /** Aborts the plugin's own requests. The app's instance stays open. */
   close(): void {}
@@ -209,7 +205,7 @@ export abstract class Database {
 
   /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
   get hasCustomFeed(): boolean {
-    return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
+    return hasCustomFeed(this.pouch);
   }
 
   /** Returns a reader of the changes that pass the app's wrappers and the filter. */

@@ -17,7 +17,7 @@ import {
 } from './members.js';
 
 /** The methods that pouchdb-core gives every database. */
-const CORE_METHODS = [
+export const CORE_METHODS = [
   'bulkDocs',
   'bulkGet',
   'changes',

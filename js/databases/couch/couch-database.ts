@@ -54,6 +54,10 @@ export class CouchDatabase extends Database {
     return this.server.whyUnusable;
   }
 
+  override assertUsable(): void {
+    this.server.assertUsable();
+  }
+
   override resetConnections(): void {
     this.server.resetConnections();
   }

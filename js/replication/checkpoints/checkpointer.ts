@@ -477,7 +477,7 @@ export class Checkpointer {
       await this.#checkWrite(targetLog, stored);
       const checking = checkSamples();
       // On the plain route, nothing would retry a write that a proxy rejects as parallel.
-      if (!hasLocalCheckpoint || isPlainRemote(targetLog.database)) await checking;
+      if (!hasLocalCheckpoint || targetLog.database.needsSequentialRequests) await checking;
       else echoCheck?.startIfSmall();
     };
     const checkQuorum = prepareQuorumCheck();

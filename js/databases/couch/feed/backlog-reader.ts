@@ -3,7 +3,6 @@
 // The first page is small. It delivers the first rows early, and shows how many follow and whether
 // responses can be cut off. From CouchDB, a backlog is then read in pages that are as large as the
 // memory limit allows. If such a large page fails, ordinary ones take over.
-import { hasStatus } from '../../../core/errors.js';
 import { type FailedTry, retry } from '../../../http/retry.js';
 import type { ChangesResponse } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
@@ -23,14 +22,14 @@ type PageRequest = Omit<FeedRequest, 'onRows'>;
 
 interface BacklogReaderOptions extends Pick<
   FeedOptions,
-  'onPosition' | 'signal' | 'targetPageBytes' | 'stats'
+  'onPosition' | 'targetPageBytes' | 'stats'
 > {
   source: Server;
-  client: Pick<FeedClient, 'send' | 'parse'>;
+  client: FeedClient;
   retrier: FeedRetrier;
   receiver: RowReceiver;
   buffer: ChangeBuffer;
-  sizer: Pick<PageSizer, 'rows' | 'hasFallenBack' | 'nextPage' | 'largePage' | 'grow'>;
+  sizer: PageSizer;
   /** The server applies a filter. */
   isFiltered: boolean;
   /** Whether this is a feed of CouchDB without a filter and documents. */
@@ -91,7 +90,7 @@ export class BacklogReader {
    * changes that are made in that time.
    */
   async #tryLargePage(page: PageRequest): Promise<void> {
-    const { source, buffer, retrier, signal } = this.#options;
+    const { buffer, retrier } = this.#options;
     const countBefore = buffer.totalCount;
     try {
       const { results, lastSeq, pending } = await this.#fetch(page);
@@ -101,8 +100,6 @@ export class BacklogReader {
       if (isEmpty) buffer.setPendingOnServer(null);
       else if (pending !== null) buffer.setPendingOnServer(pending);
     } catch (error) {
-      // Later attempts avoid large pages too, unless the failure has nothing to do with the size.
-      if (!signal.aborted && !hasStatus(error, 401)) source.capabilities.disable('largePages');
       await retrier.prepareRetry('largePage', firstTry(error));
     } finally {
       this.#repeatedStart?.endResponse();

@@ -1,4 +1,7 @@
-// Applies the rule in `failure-rule.ts`: adjusts the next request for a feed, and delays it.
+// Applies the rule in `failure-rule.ts`: adjusts the next request for a feed, and delays it. If a
+// page with PouchDB's request has timed out, the rule only applies if a probe shows that the server
+// is up.
+import { hasStatus } from '../../../core/errors.js';
 import { isTimeout } from '../../../http/error-classes.js';
 import { type FailedTry, mayBeRateLimited } from '../../../http/retry.js';
 import type { Notifier } from '../../../util/async.js';
@@ -10,8 +13,8 @@ import type { PageSizer } from './page-sizer.js';
 
 interface FeedRetrierOptions extends Pick<FeedOptions, 'login' | 'log' | 'signal'> {
   source: Server;
-  sizer: Pick<PageSizer, 'hasFallenBack' | 'isLargerThanBuiltin' | 'shrink' | 'fallBack' | 'halve'>;
-  timeouts: Pick<FeedTimeouts, 'extendForPages'>;
+  sizer: PageSizer;
+  timeouts: FeedTimeouts;
   /** Is notified to end the delay before a retry. */
   pollRequested: Notifier;
 }
@@ -32,6 +35,8 @@ export class FeedRetrier {
     const { error, tries } = failedTry;
     const { source, login, sizer, timeouts, pollRequested, log, signal } = this.#options;
     if (signal.aborted || (login && !login.isAccepted)) throw error;
+    // Later attempts avoid large pages too, unless the failure has nothing to do with the size.
+    if (kind === 'largePage' && !hasStatus(error, 401)) source.capabilities.disable('largePages');
     const wasBuiltin = this.#isBuiltin(kind);
     // PouchDB has no timeout, so it would have waited for a server that is only slow.
     if (kind === 'page' && wasBuiltin && isTimeout(error)) {

@@ -25,8 +25,8 @@ interface LiveReaderOptions extends Pick<FeedOptions, 'onReconnect' | 'signal'> 
   client: FeedClient;
   retrier: FeedRetrier;
   receiver: RowReceiver;
-  buffer: Pick<ChangeBuffer, 'totalCount' | 'lastSeq' | 'setPendingOnServer'>;
-  sizer: Pick<PageSizer, 'rows' | 'grow'>;
+  buffer: ChangeBuffer;
+  sizer: PageSizer;
   /** Is notified to end a delay between two requests. */
   pollRequested: Notifier;
 }

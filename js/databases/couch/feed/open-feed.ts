@@ -1,9 +1,8 @@
 // Reads a server's feed so that the app's wrappers of `db.changes` and its filter are applied.
 import { RestartRequiredError } from '../../../core/errors.js';
-import { isWrapped } from '../../../pouchdb-internals/wrappers.js';
+import { hasCustomFeed, isWrapped } from '../../../pouchdb-internals/wrappers.js';
 import { throwIfAborted } from '../../../util/async.js';
 import type { ChangesReader, FeedOptions } from '../../common/changes-reader.js';
-import { hasCustomFeed } from '../server/bypassed-code.js';
 import type { Server } from '../server/server.js';
 import { CouchChangesReader } from './couch-changes-reader.js';
 import { WrappedChangesReader } from './wrapped-changes-reader.js';

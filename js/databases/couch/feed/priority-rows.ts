@@ -1,6 +1,7 @@
 // Asks a server's feed for the documents that the `first` option selects.
 import { badShapeError } from '../../../core/errors.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
+import { hasCustomFeed } from '../../../pouchdb-internals/wrappers.js';
 import {
   buildChangesPath,
   buildChangesRequest,
@@ -15,8 +16,8 @@ import type { First } from '../../../public-types.js';
 import { isArrayOf } from '../../../util/guards.js';
 import { maxReadTargetOf } from '../../common/read-sizer.js';
 import type { TransferSettings } from '../../common/transfer.js';
-import { hasCustomFeed } from '../server/bypassed-code.js';
 import type { JsonRequest, Server } from '../server/server.js';
+import { feedContextOf } from './feed-client.js';
 
 /** The `limit` if the option sets none. Further matches arrive with the other documents. */
 const MAX_ROWS = 1_000_000;
@@ -51,7 +52,7 @@ async function readChanges(
   filter: ChangesOptions,
   limit?: number,
 ): Promise<DocLeaves[]> {
-  const operation = 'Reading the changes';
+  const context = feedContextOf(source);
   const { query, body } = buildChangesRequest({
     ...toChangesOptions(options),
     heartbeat: false,
@@ -68,10 +69,7 @@ async function readChanges(
   // The filter removes the documents from the rows, so it runs while they arrive.
   const onResults = (rows: unknown) => {
     if (!isArrayOf(rows, isRawFeedRow))
-      throw badShapeError(
-        { operation, url: source.baseUrl },
-        'the response has no valid `results`',
-      );
+      throw badShapeError(context, 'the response has no valid `results`');
     for (const row of rows) {
       if (matchesFilter(row) && !row.deleted) matches.push({ id: row.id, leaves: leavesOf(row) });
     }
@@ -79,7 +77,7 @@ async function readChanges(
   const earlyResults = { onResults, maxBytes: maxReadTargetOf(pluginOptions) };
   const response = await source.requestJson(path, {
     ...request,
-    operation,
+    operation: context.operation,
     earlyResults,
   });
   onResults(response.results);

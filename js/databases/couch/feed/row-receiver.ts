@@ -24,7 +24,7 @@ interface RowReceiverOptions extends Pick<
 > {
   source: Server;
   buffer: ChangeBuffer;
-  sizer: Pick<PageSizer, 'setMaxRows'>;
+  sizer: PageSizer;
   /** Is called after each {@link RowReceiver.add}. */
   onAdded: () => void;
 }

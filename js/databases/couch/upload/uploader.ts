@@ -113,7 +113,7 @@ export class Uploader {
     if (error instanceof RestartRequiredError || retryAfterOf(error) !== undefined) return false;
     // This includes a 412 for a stub.
     if (isPermanent(error)) return !(await this.#target.health.isRefusing());
-    return (await this.#target.health.probe()) === 'responding';
+    return this.#target.health.isResponding();
   }
 
   async #runJob(docs: Doc[], upload: Upload): Promise<void> {
