@@ -18,11 +18,11 @@ import { ensureRust } from './lib/setup.mjs';
 import { shareProcesses } from './lib/test-processes.mjs';
 import { describeCounts, runAndReport, summarize } from './lib/test-report.mjs';
 
-/**
- * Number of test files that run at the same time. Two run per core, because tests often wait for
- * timers and sockets. The upper limit bounds the memory that the browsers use.
- */
-const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
+/** The most test files that run at the same time, which bounds the memory. */
+const MAX_CONCURRENCY = 8;
+
+/** Two test files run per core, because tests often wait for timers and sockets. */
+const CONCURRENCY = Math.min(2 * availableParallelism(), MAX_CONCURRENCY);
 
 /**
  * The same limit for the browser suites. One such file keeps several processes busy, and beside
@@ -31,7 +31,7 @@ const CONCURRENCY = Math.min(2 * availableParallelism(), 8);
 const BROWSER_CONCURRENCY = CONCURRENCY / 2;
 
 /** The same limit for the `js` suite. Tests in virtual time never wait, so each needs a core. */
-const JS_CONCURRENCY = Math.min(availableParallelism(), CONCURRENCY);
+const JS_CONCURRENCY = Math.min(availableParallelism(), MAX_CONCURRENCY);
 
 const PRELOAD_URL = new URL('../tests/support/preload.mjs', import.meta.url);
 

@@ -18,7 +18,7 @@ const REPORTER_URL = new URL('./test-reporter.mjs', import.meta.url);
  *   report if the command is `node --test`, and has run to its end.
  */
 export async function runAndReport(command, signal) {
-  if (command.args[0] !== '--test') return runWithWatchdog(command, signal);
+  if (!command.args.includes('--test')) return runWithWatchdog(command, signal);
 
   const directory = mkdtempSync(join(tmpdir(), 'fast-sync-report-'));
   const reportFile = join(directory, 'report.json');

@@ -1,5 +1,6 @@
 // Runs the servers of tests and tools on loopback.
 import { once } from 'node:events';
+import { createServer } from 'node:net';
 
 export const HOST = '127.0.0.1';
 
@@ -31,4 +32,13 @@ export async function listen(server) {
     for (const socket of sockets) socket.destroy();
   };
   return { port, close };
+}
+
+/** Returns a port that is unused at the moment, for programs that do not accept 0, such as nginx. */
+export async function findFreePort() {
+  const server = createServer();
+  const { port, close } = await listen(server);
+  close();
+  await once(server, 'close');
+  return port;
 }

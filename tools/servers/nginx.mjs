@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
-import { findFreePort } from './free-port.mjs';
+import { findFreePort } from './listen.mjs';
 import { startServerProcess } from './server-process.mjs';
 
 /**

@@ -4,7 +4,7 @@
 import { spawn } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { findFreePort } from '../../../tools/servers/free-port.mjs';
+import { findFreePort } from '../../../tools/servers/listen.mjs';
 
 /** Time limit for starting Xvfb or the driver, and for each WebDriver command. */
 const TIMEOUT_MS = 60_000;
