@@ -6,13 +6,13 @@
 //! boundary is fixed, so that the fuzzer spends its mutations on the body.
 //!
 //! ```text
-//! cargo +nightly fuzz run --fuzz-dir tools/fuzz multipart \
-//!     tools/fuzz/corpus/multipart tools/fuzz/seeds/multipart -- \
-//!     -dict=tools/fuzz/multipart.dict -max_total_time=600
+//! cargo +nightly fuzz run --fuzz-dir tests/fuzz multipart \
+//!     tests/fuzz/corpus/multipart tests/fuzz/seeds/multipart -- \
+//!     -dict=tests/fuzz/multipart.dict -max_total_time=600
 //! ```
 #![no_main]
 
-#[path = "../../../tests/multipart/harness.rs"]
+#[path = "../../multipart/harness.rs"]
 mod harness;
 
 use libfuzzer_sys::fuzz_target;
