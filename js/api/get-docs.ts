@@ -15,7 +15,7 @@ import { RemotePouchDatabase } from '../databases/pouch/remote-pouch-database.js
 import { detectBuild } from '../pouchdb-internals/detect-build.js';
 import { isPouchInstance } from '../pouchdb-internals/members.js';
 import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.js';
-import { docsOf } from '../protocol/bulk-get.js';
+import { docsOf } from '../protocol/bulk-get-results.js';
 import { missingRevisionsOf } from '../protocol/revisions.js';
 import type { BulkGetResult, Doc, RevisionRef, RevsDiff } from '../protocol/types.js';
 import { cancelledError, createAbortController } from '../util/async.js';

@@ -2,7 +2,7 @@
 // index.ts documents it.
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
-import { hasWriteQuorum } from '../databases/common/write-quorum.js';
+import { hasWriteQuorum } from '../databases/checks/write-quorum.js';
 import type { Database } from '../databases/database.js';
 import { withDatabase } from '../databases/open.js';
 import { PouchDatabase } from '../databases/pouch/pouch-database.js';

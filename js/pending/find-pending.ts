@@ -12,11 +12,11 @@ import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';
+import { selectUnsaved } from './never-pending.js';
 import { readAllChanges } from './read-changes.js';
 import { UploadRecordView } from './record-view.js';
 import { findRecordStore } from './remote-state.js';
 import { scopeOf } from './scope.js';
-import { selectUnsaved } from './unsaved.js';
 
 /**
  * After this many confirmed changes, advancing the watermark is cheaper than reading them again.

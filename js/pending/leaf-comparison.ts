@@ -14,9 +14,9 @@ import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef, Seq } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import { createChildController } from '../util/async.js';
+import { selectUnsaved } from './never-pending.js';
 import { deniedRevisions, PushTracker, unconfirmedLeaves } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';
-import { selectUnsaved } from './unsaved.js';
 
 /**
  * Limits the extra reads at the end of the feed, so that a comparison finishes even if the app

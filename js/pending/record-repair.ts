@@ -10,11 +10,11 @@ import type { RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import { onAbort } from '../util/async.js';
 import { compareLeaves, createComparisonContext } from './leaf-comparison.js';
+import { selectUnsaved } from './never-pending.js';
 import { unconfirmedLeaves } from './push-tracker.js';
 import { missingIn, watermarkOf } from './records.js';
 import type { RemoteState } from './remote-state.js';
 import { scopeOf } from './scope.js';
-import { selectUnsaved } from './unsaved.js';
 
 /** The delays after a repair that has left documents pending. Denied ones always stay so. */
 const BACKOFF = { initialMs: 10_000, maxMs: 600_000 };

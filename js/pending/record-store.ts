@@ -13,7 +13,7 @@
 // upload cannot be stored, its document stays pending. If a denial or a restore cannot be stored,
 // the records are deleted.
 import pLimit from 'p-limit';
-import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../databases/pouch/local-docs.js';
+import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../databases/pouch/plugin-docs.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { isArrayOf, isNumber } from '../util/guards.js';

@@ -2,13 +2,13 @@
 // `sync` share one instance.
 import { hasStatus } from '../core/errors.js';
 import { builtinReadSize } from '../core/options.js';
-import { findLoss, type LossOptions } from '../databases/common/lost-revisions.js';
-import { hasWriteQuorum } from '../databases/common/write-quorum.js';
+import { findLoss, type LossOptions } from '../databases/checks/lost-revisions.js';
+import { hasWriteQuorum } from '../databases/checks/write-quorum.js';
 import type { Database } from '../databases/database.js';
 import { isLocal, serverOf } from '../databases/open.js';
+import { cacheServer, loadCachedServer } from '../databases/pouch/known-servers.js';
 import { PageQuery } from '../databases/pouch/page-query.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import { cacheServer, loadCachedServer } from '../databases/pouch/server-cache.js';
 import { mayBeOutage } from '../http/error-classes.js';
 import type { DatabaseArgument, ReplicateOptions } from '../pouchdb-internals/members.js';
 import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';

@@ -14,10 +14,10 @@ import { isDesignDocId } from '../protocol/paths.js';
 import { docsToLeaves, generationOf, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
+import { writesWholeBatches } from './batch-limits.js';
 import type { TransferContext } from './context.js';
 import type { FailureRun } from './failure-run.js';
 import { LeafCollector } from './leaf-collector.js';
-import { writesWholeBatches } from './read-ahead.js';
 import type { Stages } from './stages.js';
 import type { WriteCallbacks, WriteResult } from './writer.js';
 

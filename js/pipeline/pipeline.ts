@@ -33,11 +33,11 @@ import {
   whenSettled,
 } from '../util/async.js';
 import { Batch } from './batch.js';
+import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './batch-limits.js';
 import type { TransferContext } from './context.js';
 import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
 import { type DiffHints, DiffShortcuts } from './diff-shortcuts.js';
 import { FailureRun } from './failure-run.js';
-import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './read-ahead.js';
 import type { Stages } from './stages.js';
 
 /** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */

@@ -3,7 +3,7 @@
 // be applied around this plugin's implementation of a method. Any other wrapper counts as a
 // replacement, and is called as it is.
 import { isMissingRevision } from '../core/errors.js';
-import { docsOf } from '../protocol/bulk-get.js';
+import { docsOf } from '../protocol/bulk-get-results.js';
 import { revisionKey, revisionOf } from '../protocol/revisions.js';
 import type { BulkGetResult, BulkGetRow, Doc } from '../protocol/types.js';
 import { getProperty } from '../util/guards.js';

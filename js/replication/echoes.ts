@@ -4,18 +4,18 @@
 // checkpoint passes it. If one is lost, the push restarts, and compares everything in order.
 import { RestartRequiredError } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
-import { findUnlisted } from '../databases/common/listed-revisions.js';
+import { findUnlisted } from '../databases/checks/listed-revisions.js';
 import {
   confirmLoss,
   findMissing,
   MAX_CONFIRMING_READS,
-} from '../databases/common/lost-revisions.js';
+} from '../databases/checks/lost-revisions.js';
 import { serverOf } from '../databases/open.js';
 import { withRetries } from '../http/retry.js';
 import type { PulledPage, PulledRevisions } from '../pending/pulled-revisions.js';
 import { unconfirmedLeaves } from '../pending/push-tracker.js';
+import { batchSizeOf } from '../pipeline/batch-limits.js';
 import type { TransferContext } from '../pipeline/context.js';
-import { batchSizeOf } from '../pipeline/read-ahead.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { toDocLeaves } from '../protocol/revisions.js';

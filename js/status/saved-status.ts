@@ -1,5 +1,5 @@
 // Stores the progress and the time of the last sync, so that they survive a restart of the app.
-import { readLocalDoc, upsertLocalDoc } from '../databases/pouch/local-docs.js';
+import { readLocalDoc, upsertLocalDoc } from '../databases/pouch/plugin-docs.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import type { NewDoc } from '../protocol/types.js';
 import { getNumber, isArray } from '../util/guards.js';

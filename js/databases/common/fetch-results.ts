@@ -1,6 +1,6 @@
 // Creates and combines the results of a download.
 import { revisionError } from '../../core/errors.js';
-import type { RevisionOutcome } from '../../protocol/bulk-get.js';
+import type { RevisionOutcome } from '../../protocol/bulk-get-results.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { flatMap } from '../../util/lists.js';
 import type { FetchResult, Undelivered } from './downloader.js';

@@ -5,7 +5,7 @@
 // Unlike in PouchDB, the new leaf has to pass the filter, because the edit may have made it private.
 import pMap from 'p-map';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import { matchByDocument } from '../../protocol/bulk-get.js';
+import { matchByDocument } from '../../protocol/bulk-get-results.js';
 import { createChangeFilter, toChangesOptions } from '../../protocol/changes.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { leavesOf, revisionKey, revisionOf } from '../../protocol/revisions.js';

@@ -1,7 +1,7 @@
 // Calls `bulkGet`, and finds out what its result says about each requested revision.
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
-import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get.js';
+import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get-results.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { isolateFailures } from './isolate-failures.js';

@@ -18,7 +18,7 @@ import {
   withWrappers,
 } from '../../pouchdb-internals/wrappers.js';
 import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
-import { docsOf, isBulkGetResult } from '../../protocol/bulk-get.js';
+import { docsOf, isBulkGetResult } from '../../protocol/bulk-get-results.js';
 import { takeWholeDocuments } from '../../protocol/leaves.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import { parseRevsDiff } from '../../protocol/revs-diff.js';

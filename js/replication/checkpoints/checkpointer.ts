@@ -29,7 +29,7 @@ import {
   withGracePeriod,
 } from '../../util/async.js';
 import type { EchoCheck, Echoes } from '../echoes.js';
-import { CheckpointLog, MAX_SAMPLED_REVISIONS } from './checkpoint-log.js';
+import { CheckpointStore, MAX_SAMPLED_REVISIONS } from './checkpoint-store.js';
 import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
 import type { RestoreDetector } from './restore-detector.js';
@@ -106,8 +106,8 @@ export class Checkpointer {
   readonly #options: CheckpointerOptions;
   readonly #sessionId = `${Date.now().toString(36)}-${Math.random().toString(36).slice(2)}`;
   /** These are `undefined` if the `checkpoint` option excludes the database. */
-  readonly #sourceLog: CheckpointLog | undefined;
-  readonly #targetLog: CheckpointLog | undefined;
+  readonly #sourceStore: CheckpointStore | undefined;
+  readonly #targetStore: CheckpointStore | undefined;
   /** The database that other tabs may use too. `undefined` between two servers. */
   readonly #local: PouchDatabase | undefined;
   /** Keeps a late response from having any effect, because another attempt may have started. */
@@ -138,12 +138,18 @@ export class Checkpointer {
   constructor(options: CheckpointerOptions) {
     const { source, target, replicationId, mode, signal } = options;
     const abandoned = this.#abandon.signal;
-    const createLog = (database: Database) =>
-      new CheckpointLog({ database, replicationId, sessionId: this.#sessionId, signal, abandoned });
+    const createStore = (database: Database) =>
+      new CheckpointStore({
+        database,
+        replicationId,
+        sessionId: this.#sessionId,
+        signal,
+        abandoned,
+      });
     this.#options = options;
     this.#local = [source, target].find(isLocal);
-    this.#sourceLog = mode === false || mode === 'target' ? undefined : createLog(source);
-    this.#targetLog = mode === false || mode === 'source' ? undefined : createLog(target);
+    this.#sourceStore = mode === false || mode === 'target' ? undefined : createStore(source);
+    this.#targetStore = mode === false || mode === 'source' ? undefined : createStore(target);
     onAbort(signal, () => this.#writeFinalCheckpoint());
   }
 
@@ -182,10 +188,10 @@ export class Checkpointer {
   async #readDocuments(): Promise<StartingPoint> {
     const { source, ownCheckpoint, signal } = this.#options;
     throwIfAborted(signal);
-    const sourceRead = this.#sourceLog && awaitLater(this.#sourceLog.read());
-    const targetDoc = await this.#targetLog?.read();
+    const sourceRead = this.#sourceStore && awaitLater(this.#sourceStore.read());
+    const targetDoc = await this.#targetStore?.read();
     // Without a local checkpoint, a pull starts at 0 whatever the server's document says.
-    const isFirstPull = this.#targetLog && !targetDoc && source.isRemote;
+    const isFirstPull = this.#targetStore && !targetDoc && source.isRemote;
     const sourceDoc = isFirstPull ? undefined : await sourceRead;
 
     const sharedSeq = await this.#findSharedSeq(sourceDoc, targetDoc);
@@ -237,9 +243,9 @@ export class Checkpointer {
 
   /** Adds revisions that a remote target has, for the restore check of the next checkpoint. */
   addSamples(samples: Sample[]): void {
-    if (samples.length === 0 || !this.#targetLog?.database.isRemote) return;
+    if (samples.length === 0 || !this.#targetStore?.database.isRemote) return;
     this.#samples.push(samples);
-    this.#targetLog.addRevisions(samples);
+    this.#targetStore.addRevisions(samples);
   }
 
   /** Adds rows of the source's feed, for the restore check while its checkpoint reads are stale. */
@@ -247,7 +253,7 @@ export class Checkpointer {
     const { source } = this.#options;
     // The app's own `changes` may decrypt IDs, and a lookup would reveal them.
     if (!source.isRemote || !source.isUnmodified('changes')) return;
-    this.#sourceLog?.addRevisions(leavesOfAll(changes.slice(-MAX_SAMPLED_REVISIONS)));
+    this.#sourceStore?.addRevisions(leavesOfAll(changes.slice(-MAX_SAMPLED_REVISIONS)));
   }
 
   /**
@@ -287,16 +293,16 @@ export class Checkpointer {
    * restore even while it is idle.
    */
   checkSource(): void {
-    const sourceLog = this.#sourceLog;
-    const expected = sourceLog?.lastKnown;
-    if (!sourceLog || !expected) return;
+    const sourceStore = this.#sourceStore;
+    const expected = sourceStore?.lastKnown;
+    if (!sourceStore || !expected) return;
     const { restoreDetector, onError, signal } = this.#options;
     const check = async (stored: CheckpointDoc | undefined) => {
       // A write in the meantime has made the same check, and `stored` may be from before it.
-      if (sourceLog.lastKnown === expected && !signal.aborted)
-        await restoreDetector.checkDocument(sourceLog, stored, signal);
+      if (sourceStore.lastKnown === expected && !signal.aborted)
+        await restoreDetector.checkDocument(sourceStore, stored, signal);
     };
-    sourceLog.peek().then(check).catch(onError);
+    sourceStore.peek().then(check).catch(onError);
   }
 
   /**
@@ -325,17 +331,19 @@ export class Checkpointer {
   }
 
   get #isEnabled(): boolean {
-    return !this.#options.signal.aborted && Boolean(this.#sourceLog ?? this.#targetLog);
+    return !this.#options.signal.aborted && Boolean(this.#sourceStore ?? this.#targetStore);
   }
 
-  get #writableSourceLog(): CheckpointLog | undefined {
-    return this.#isSourceReadOnly ? undefined : this.#sourceLog;
+  get #writableSourceStore(): CheckpointStore | undefined {
+    return this.#isSourceReadOnly ? undefined : this.#sourceStore;
   }
 
   /** The documents that this replication writes. */
   get #lastKnownDocs(): (CheckpointDoc | undefined)[] {
-    const logs = [this.#writableSourceLog, this.#targetLog].filter((log) => log !== undefined);
-    return logs.map((log) => log.lastKnown);
+    const stores = [this.#writableSourceStore, this.#targetStore].filter(
+      (store) => store !== undefined,
+    );
+    return stores.map((store) => store.lastKnown);
   }
 
   /**
@@ -354,7 +362,7 @@ export class Checkpointer {
     sourceDoc: CheckpointDoc | undefined,
     targetDoc: CheckpointDoc | undefined,
   ): Promise<Seq | undefined> {
-    if (!this.#targetLog) return sourceDoc?.last_seq;
+    if (!this.#targetStore) return sourceDoc?.last_seq;
     if (!targetDoc?.last_seq) return undefined;
     if (!sourceDoc) {
       // Either the source has lost its document, or it is read-only. A write shows which, but only
@@ -362,7 +370,7 @@ export class Checkpointer {
       await this.#options.source.ensureExists();
       await this.#writeSource({ last_seq: 0 });
     }
-    if (!this.#writableSourceLog) return targetDoc.last_seq;
+    if (!this.#writableSourceStore) return targetDoc.last_seq;
     return sourceDoc && findSharedSeq(sourceDoc, targetDoc);
   }
 
@@ -440,17 +448,17 @@ export class Checkpointer {
     throwIfAborted(this.#abandon.signal);
     ownCheckpoint?.record(this.#sessionId, position.last_seq);
     scheduled.onWritten?.(this.fingerprint);
-    for (const log of [this.#targetLog, this.#sourceLog]) {
-      if (log) await restoreDetector.resetIfReadsAreFresh(log);
+    for (const store of [this.#targetStore, this.#sourceStore]) {
+      if (store) await restoreDetector.resetIfReadsAreFresh(store);
     }
   }
 
   /** If another tab has written the local document, it has written the server's too. */
   async #expireOutdatedReads(): Promise<void> {
-    const logs = [this.#targetLog, this.#sourceLog];
-    const localLog = logs.find((log) => log && usesIndexedDb(log.database.pouch));
-    if (!(await localLog?.isReadOutdated())) return;
-    for (const log of logs) log?.expireRead();
+    const stores = [this.#targetStore, this.#sourceStore];
+    const localStore = stores.find((store) => store && usesIndexedDb(store.database.pouch));
+    if (!(await localStore?.isReadOutdated())) return;
+    for (const store of stores) store?.expireRead();
   }
 
   /**
@@ -468,32 +476,32 @@ export class Checkpointer {
     echoCheck: EchoCheck | undefined,
     { isAwaited }: ScheduledWrite,
   ): Promise<boolean> {
-    const targetLog = this.#targetLog;
-    if (!targetLog) return true;
+    const targetStore = this.#targetStore;
+    if (!targetStore) return true;
     const { restoreDetector, prepareQuorumCheck, signal } = this.#options;
-    const hasLocalCheckpoint = this.#writableSourceLog?.database.isRemote === false;
+    const hasLocalCheckpoint = this.#writableSourceStore?.database.isRemote === false;
     const checkSamples = restoreDetector.prepareSampleCheck(samples, signal);
     const check = async (stored: CheckpointDoc | undefined) => {
-      await this.#checkWrite(targetLog, stored);
+      await this.#checkWrite(targetStore, stored);
       const checking = checkSamples();
       // On the plain route, nothing would retry a write that a proxy rejects as parallel.
-      if (!hasLocalCheckpoint || targetLog.database.needsSequentialRequests) await checking;
+      if (!hasLocalCheckpoint || targetStore.database.needsSequentialRequests) await checking;
       else echoCheck?.startIfSmall();
     };
     const checkQuorum = prepareQuorumCheck();
-    const isWritten = await targetLog.write(position, { check, competesWithUploads: !isAwaited });
+    const isWritten = await targetStore.write(position, { check, competesWithUploads: !isAwaited });
     await checkQuorum?.();
     await checkSamples();
     return isWritten;
   }
 
   async #writeSource(position: CheckpointPosition): Promise<void> {
-    const sourceLog = this.#writableSourceLog;
-    if (!sourceLog) return;
-    const check = (stored: CheckpointDoc | undefined) => this.#checkWrite(sourceLog, stored);
+    const sourceStore = this.#writableSourceStore;
+    if (!sourceStore) return;
+    const check = (stored: CheckpointDoc | undefined) => this.#checkWrite(sourceStore, stored);
     const confirmFeed = this.#options.feedGuard.prepareConfirmation();
     try {
-      if (await sourceLog.write(position, { check })) {
+      if (await sourceStore.write(position, { check })) {
         confirmFeed();
       } else {
         this.#isPositionSaved = false;
@@ -523,9 +531,9 @@ export class Checkpointer {
   /**
    * @throws {RestartRequiredError} if the new checkpoint could cover changes that were not written.
    */
-  async #checkWrite(log: CheckpointLog, stored: CheckpointDoc | undefined): Promise<void> {
+  async #checkWrite(store: CheckpointStore, stored: CheckpointDoc | undefined): Promise<void> {
     const { restoreDetector, feedGuard, signal } = this.#options;
-    await restoreDetector.checkDocument(log, stored, signal);
+    await restoreDetector.checkDocument(store, stored, signal);
     // The app's `since` must not make later replications skip changes if this one never started.
     if (this.#isOverwriting && signal.aborted) {
       throw new RestartRequiredError('The replication ended before `since` was stored');

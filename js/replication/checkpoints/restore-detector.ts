@@ -10,7 +10,7 @@
 //
 // For such a backup of the source, see feed-guard.ts. For pulled revisions, see echoes.ts.
 import { RestartRequiredError } from '../../core/errors.js';
-import { findLoss, type Loss, type LossOptions } from '../../databases/common/lost-revisions.js';
+import { findLoss, type Loss, type LossOptions } from '../../databases/checks/lost-revisions.js';
 import type { Sample } from '../../databases/common/write-tally.js';
 import type { Database } from '../../databases/database.js';
 import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
@@ -18,7 +18,7 @@ import { withRetries } from '../../http/retry.js';
 import type { CheckpointDoc } from '../../protocol/checkpoint.js';
 import { awaitLater } from '../../util/async.js';
 import { canonicalUrl } from '../../util/url.js';
-import type { CheckpointLog } from './checkpoint-log.js';
+import type { CheckpointStore } from './checkpoint-store.js';
 
 /**
  * Of the revisions that a diff has found, one in this many is looked up: two per batch at PouchDB's
@@ -70,24 +70,24 @@ export class RestoreDetector {
    * @throws {RestartRequiredError} if the stored document is older than the last known one.
    */
   async checkDocument(
-    log: CheckpointLog,
+    store: CheckpointStore,
     stored: CheckpointDoc | undefined,
     signal: AbortSignal,
   ): Promise<void> {
-    if (!log.isBehind(stored)) return;
-    const isCredible = this.#countFailure(log.database);
-    if (!isCredible) return this.#checkRecent(log, signal);
-    if (log.wasOverwritten(stored))
+    if (!store.isBehind(stored)) return;
+    const isCredible = this.#countFailure(store.database);
+    if (!isCredible) return this.#checkRecent(store, signal);
+    if (store.wasOverwritten(stored))
       throw new RestartRequiredError('Another replication overwrote the checkpoint');
-    throw new RollbackError(log.database, { isConfirmed: false });
+    throw new RollbackError(store.database, { isConfirmed: false });
   }
 
   /**
    * After a successful write, re-enables the document check if reads turn out not to be cached.
    */
-  async resetIfReadsAreFresh(log: CheckpointLog): Promise<void> {
-    if (!this.#failuresByCheck.has(log.database)) return;
-    if (await log.readsOwnWrite()) this.#failuresByCheck.delete(log.database);
+  async resetIfReadsAreFresh(store: CheckpointStore): Promise<void> {
+    if (!this.#failuresByCheck.has(store.database)) return;
+    if (await store.readsOwnWrite()) this.#failuresByCheck.delete(store.database);
   }
 
   /**
@@ -136,8 +136,8 @@ export class RestoreDetector {
   }
 
   /** Unlike a read of the document, this lookup is not cached, and asks all replicas. */
-  async #checkRecent(log: CheckpointLog, signal: AbortSignal): Promise<void> {
-    const { database, recentRevisions } = log;
+  async #checkRecent(store: CheckpointStore, signal: AbortSignal): Promise<void> {
+    const { database, recentRevisions } = store;
     if (recentRevisions.length === 0) return;
     const lookup = this.#findFirstLoss(database, recentRevisions, { isSuspected: true }, signal);
     const loss = await lookup.catch((error: unknown): Loss => {

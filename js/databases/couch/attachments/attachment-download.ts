@@ -22,7 +22,7 @@ import {
 } from '../../../http/types.js';
 import { type BinaryData, byteLengthOf } from '../../../platform/binary.js';
 import { computeDigest } from '../../../platform/md5.js';
-import { isDoc, isRawBulkGetResult } from '../../../protocol/bulk-get.js';
+import { isDoc, isRawBulkGetResult } from '../../../protocol/bulk-get-results.js';
 import {
   attachmentPath,
   documentPath,
@@ -35,7 +35,6 @@ import type { Attachment, BulkGetRow, Doc } from '../../../protocol/types.js';
 import { getString, isArray } from '../../../util/guards.js';
 import { startsAsHtml } from '../../common/sniff-html.js';
 import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
-import { AttachmentGet, OPERATION, type ResponseBody } from './attachment-get.js';
 import {
   contradictsDigest,
   findMismatch,
@@ -43,6 +42,7 @@ import {
   receiveBase64,
   type ReceivedData,
 } from './integrity.js';
+import { OPERATION, type ResponseBody, ResumableGet } from './resumable-get.js';
 
 /** What the downloads of a revision's attachments share, for all of their tries. */
 export interface SharedResponses {
@@ -149,7 +149,7 @@ export class AttachmentDownload {
     if (partialDownloads.has(stub) && (await this.#isStoredEncoded(name)))
       partialDownloads.take(stub);
     try {
-      const { response, body } = await new AttachmentGet(this.#doc, stub, this.#options).send(path);
+      const { response, body } = await new ResumableGet(this.#doc, stub, this.#options).send(path);
       const isVerified =
         hasSafeAttachmentPath(id, name) ||
         (await this.#holdsAttachment(response, body, name, stub));

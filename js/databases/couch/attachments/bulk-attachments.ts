@@ -6,7 +6,7 @@ import type { Log } from '../../../core/log.js';
 import { readChunks } from '../../../http/body.js';
 import { getHeader, type HttpResponse } from '../../../http/types.js';
 import { createTextDecoder, isBytes } from '../../../platform/binary.js';
-import { docsOf, isDoc } from '../../../protocol/bulk-get.js';
+import { docsOf, isDoc } from '../../../protocol/bulk-get-results.js';
 import { attachmentsOf, revisionKey, revisionOf } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
 import { isString } from '../../../util/guards.js';

@@ -3,7 +3,7 @@
 import pMap from 'p-map';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
 import { canGunzip } from '../../../platform/gzip.js';
-import { matchByDocument } from '../../../protocol/bulk-get.js';
+import { matchByDocument } from '../../../protocol/bulk-get-results.js';
 import { averageDocBytes } from '../../../protocol/database-info.js';
 import { attachmentsOf, revisionOf } from '../../../protocol/revisions.js';
 import type { BulkGetResult, DatabaseInfo, Doc, RevisionRef } from '../../../protocol/types.js';

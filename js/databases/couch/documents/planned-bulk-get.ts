@@ -8,7 +8,7 @@ import type { StatsCollector } from '../../../core/stats.js';
 import { isTimeout } from '../../../http/error-classes.js';
 import { decodeBase64 } from '../../../platform/binary.js';
 import type { BulkGetQuery } from '../../../pouchdb-internals/members.js';
-import { docsOf, isBulkGetResult } from '../../../protocol/bulk-get.js';
+import { docsOf, isBulkGetResult } from '../../../protocol/bulk-get-results.js';
 import type { BulkGetEntry, BulkGetResponse, BulkGetResult } from '../../../protocol/types.js';
 import { isArrayOf } from '../../../util/guards.js';
 import { defaultReadSettings, Job } from '../job.js';

@@ -9,7 +9,7 @@ import {
 import { ACCEPT_JSON } from '../../../http/types.js';
 import type { Method } from '../../../pouchdb-internals/members.js';
 import { bulkGetWithHistories, isWrapped } from '../../../pouchdb-internals/wrappers.js';
-import { isBulkGetResult } from '../../../protocol/bulk-get.js';
+import { isBulkGetResult } from '../../../protocol/bulk-get-results.js';
 import { documentPath, hasSafeDocumentPath } from '../../../protocol/paths.js';
 import { generationOf } from '../../../protocol/revisions.js';
 import type { BulkGetEntry, BulkGetResult, RevisionRef } from '../../../protocol/types.js';

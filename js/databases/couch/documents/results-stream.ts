@@ -3,7 +3,7 @@ import { badShapeError } from '../../../core/errors.js';
 import { parseJsonResponse, streamText } from '../../../http/body.js';
 import { type AdapterInit, type HttpResponse, JSON_HEADERS } from '../../../http/types.js';
 import { yieldToEventLoop } from '../../../platform/environment.js';
-import { isBulkGetResult } from '../../../protocol/bulk-get.js';
+import { isBulkGetResult } from '../../../protocol/bulk-get-results.js';
 import type { BulkGetEntry, BulkGetResult } from '../../../protocol/types.js';
 import { isArrayOf } from '../../../util/guards.js';
 import type { StreamedRequest } from '../streamed-request.js';

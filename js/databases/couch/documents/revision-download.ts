@@ -6,7 +6,7 @@ import { inspectError, revisionError } from '../../../core/errors.js';
 import type { LackingFiles } from '../../../core/progress.js';
 import type { BinaryData } from '../../../platform/binary.js';
 import { isWrapped } from '../../../pouchdb-internals/wrappers.js';
-import type { RevisionOutcome } from '../../../protocol/bulk-get.js';
+import type { RevisionOutcome } from '../../../protocol/bulk-get-results.js';
 import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc, RevisionRef } from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';

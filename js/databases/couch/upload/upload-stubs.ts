@@ -12,7 +12,7 @@
 // - In a cluster, a replica can miss the base, and still learn its history from a conflict. There,
 //   the source must also show that no older ancestor has other data under the same name.
 import { computeDigest } from '../../../platform/md5.js';
-import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get.js';
+import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get-results.js';
 import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
 import { totalStubBytes } from '../../common/attachment-stubs.js';

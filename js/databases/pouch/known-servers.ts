@@ -4,7 +4,7 @@
 import type { DatabaseArgument, PouchInstance } from '../../pouchdb-internals/members.js';
 import { getProperty, getString, isRecord } from '../../util/guards.js';
 import { canonicalUrl } from '../../util/url.js';
-import { readLocalDoc, upsertLocalDoc } from './local-docs.js';
+import { readLocalDoc, upsertLocalDoc } from './plugin-docs.js';
 import type { PouchDatabase } from './pouch-database.js';
 
 const DOC_ID = '_local/fast-sync-servers';

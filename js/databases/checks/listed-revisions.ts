@@ -6,8 +6,8 @@ import { RevisionSet } from '../../protocol/revision-set.js';
 import { leavesOf } from '../../protocol/revisions.js';
 import type { RevisionRef, Seq } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
+import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../common/changes-reader.js';
 import type { Database } from '../database.js';
-import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from './changes-reader.js';
 
 const OPERATION = 'Confirming pulled revisions';
 

@@ -38,7 +38,7 @@ interface GetResult {
 }
 
 /** Send it exactly once. */
-export class AttachmentGet {
+export class ResumableGet {
   readonly #doc: Doc;
   readonly #stub: Attachment;
   readonly #context: DownloadContext;

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PouchDatabase } from '../../../js/databases/pouch/pouch-database.js';
-import { cacheServer, loadCachedServer } from '../../../js/databases/pouch/server-cache.js';
+import { cacheServer, loadCachedServer } from '../../../js/databases/pouch/known-servers.js';
 import { Log } from '../../../js/core/log.js';
 import { createLocalDb, loadFreshPouchDB } from '../../support/pouchdb.mjs';
 

@@ -3,7 +3,7 @@
 // A cluster answers `_revs_diff` from whichever replica is first (fabric_doc_missing_revs), and that
 // one may lag. A read with `latest=true` waits for all replicas (fabric_doc_open_revs). So a
 // revision only counts as lost if that read does not find it either, and purges do not explain it.
-import { isBulkGetResult, matchByDocument } from '../../protocol/bulk-get.js';
+import { isBulkGetResult, matchByDocument } from '../../protocol/bulk-get-results.js';
 import { purgeCountOf } from '../../protocol/database-info.js';
 import { toDocLeaves, toRevsDiffRequest } from '../../protocol/revisions.js';
 import type { RevisionRef } from '../../protocol/types.js';

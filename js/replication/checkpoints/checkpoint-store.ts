@@ -22,7 +22,7 @@ const MAX_WRITE_CONFLICTS = 5;
 /** As many as PouchDB compares in one request. */
 export const MAX_SAMPLED_REVISIONS = 100;
 
-export interface CheckpointLogOptions {
+export interface CheckpointStoreOptions {
   database: Database;
   replicationId: string;
   sessionId: string;
@@ -39,9 +39,9 @@ export interface WriteOptions extends Pick<RetryOptions, 'competesWithUploads'> 
   check: (stored: CheckpointDoc | undefined) => Promise<void> | void;
 }
 
-export class CheckpointLog {
+export class CheckpointStore {
   readonly database: Database;
-  readonly #options: CheckpointLogOptions;
+  readonly #options: CheckpointStoreOptions;
   #lastKnown: CheckpointDoc | undefined;
   /** When `#lastKnown` was read. It is reset by the first write, which makes use of that read. */
   #readAt: number | undefined;
@@ -50,7 +50,7 @@ export class CheckpointLog {
   #keepsHistory = false;
   #recentRevisions: RevisionRef[] = [];
 
-  constructor(options: CheckpointLogOptions) {
+  constructor(options: CheckpointStoreOptions) {
     this.database = options.database;
     this.#options = options;
   }
