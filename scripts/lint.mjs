@@ -41,7 +41,10 @@ const CHECKS = [
   ],
   [join(BIN_DIR, 'prettier'), ['--check', '.']],
   [join(BIN_DIR, 'eslint'), ['.']],
-  [join(BIN_DIR, 'depcruise'), ['--config', 'scripts/layers.config.mjs', 'js']],
+  [
+    join(BIN_DIR, 'depcruise'),
+    ['--config', 'scripts/layers.config.mjs', '--output-type', 'err-long', 'js'],
+  ],
   // This emits the declarations that the tests need, so it must come first.
   [join(BIN_DIR, 'tsc'), ['-p', 'js']],
   [join(BIN_DIR, 'tsc'), ['-p', 'scripts']],

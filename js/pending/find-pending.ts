@@ -1,4 +1,7 @@
 // Finds the documents that are not confirmed to be on the server, without sending a request.
+//
+// A document is pending if the upload records do not show that the server has one of its leaves
+// (`isOnServer` in record-view.ts). never-pending.ts has the two exceptions.
 import { Log } from '../core/log.js';
 import { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import {
