@@ -13,6 +13,7 @@ import { startRecordingProxy } from '../../support/recording-proxy.mjs';
 import { fakeServer } from '../../support/server-database.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import { defineAttachmentStubTests, editNote, makeNote } from '../../support/suites/push-stubs.mjs';
+import '../../support/virtual-time.mjs';
 
 const { withWasm } = getPouchVariants(9);
 
