@@ -139,7 +139,9 @@ inEachBrowser((browser) => {
   test(`${browser.name}: the engine calls fetch if a script has overwritten self`, async (t) => {
     const { url } = await setupServer(t, { docs: 1 });
     const tab = await openTab(t, browser);
-    await tab.page.evaluate('self = { indexedDB, IDBKeyRange }; undefined');
+    await tab.page.evaluate(() => {
+      Reflect.set(globalThis, 'self', { indexedDB, IDBKeyRange });
+    });
     await warmUp(tab, url, 'withWasm');
   });
 
