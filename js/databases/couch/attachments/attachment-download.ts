@@ -1,7 +1,7 @@
-// Sends a planned request for one attachment.
+// Sends a planned request for one attachment. bulk-attachments.ts requests several at once.
 //
-// Each attachment has its own GET, as in PouchDB. If a proxy may have altered its path, or has
-// altered the response, the revision is requested as JSON with all attachments inline.
+// The request is a GET, as in PouchDB. If a proxy may have altered its path, or has altered the
+// response, the revision is requested as JSON with all attachments inline.
 //
 // Response headers only save requests, because a proxy or CORS may hide any of them.
 import type { Lookup } from '../../../../pkg/engine.js';
