@@ -10,6 +10,7 @@ import {
   WithheldEventsError,
 } from '../core/errors.js';
 import { isLocal, isPlainRemote } from '../databases/open.js';
+import { backoffOf } from '../http/backoff.js';
 import {
   isFetchFailure,
   isNetworkError,
@@ -26,7 +27,6 @@ import { isRecord } from '../util/guards.js';
 import { canonicalUrl } from '../util/url.js';
 import type { Attempt } from './attempt.js';
 import { AttemptStartup } from './attempt-startup.js';
-import { nextAttemptDelay } from './backoff.js';
 import { fallBackToBuiltin } from './builtin-fallback.js';
 import { RollbackError } from './checkpoints/restore-detector.js';
 import { Direction, type DirectionOptions } from './direction.js';
@@ -245,16 +245,10 @@ export class Replicator {
 
   #nextBackoffMs(): number {
     const { options, log } = this.#direction.context;
-    const { back_off_function: appBackoff } = options;
-    try {
-      // As with `setTimeout`, a result that is not a number means no delay.
-      if (typeof appBackoff === 'function') return appBackoff(this.#lastBackoffMs) || 0;
-    } catch (error) {
-      log.warn('back_off_function threw; using the default backoff', error);
-    }
-    const delayMs = nextAttemptDelay(this.#lastBackoffMs);
+    const delayMs = backoffOf(options, log)(this.#lastBackoffMs);
     // If only some documents fail, the others should not wait for ten minutes.
-    return this.#documentError ? Math.min(delayMs, MAX_RETRY_DELAY_MS) : delayMs;
+    const isLimited = this.#documentError && !options.back_off_function;
+    return isLimited ? Math.min(delayMs, MAX_RETRY_DELAY_MS) : delayMs;
   }
 
   // Errors
