@@ -24,6 +24,11 @@ export function builtinReadSize(batchSize: number | undefined): number {
   return Math.min(batchSize ?? BUILTIN_BATCH_SIZE, BUILTIN_BATCH_SIZE);
 }
 
+/** Whether the app has raised `batch_size`, to have more documents in each request. */
+export function isLargeBatchSize(batchSize: number | undefined): boolean {
+  return batchSize !== undefined && batchSize > BUILTIN_BATCH_SIZE;
+}
+
 /** The longest delay that `setTimeout` accepts. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 

@@ -131,6 +131,7 @@ export class Pipeline {
     const { isTargetEmpty } = hints;
     this.#downloader = context.source.createDownloader(withoutFeedShare(context), {
       isTargetEmpty,
+      batchSize: context.options.batch_size,
       defersFiles: options.defersFiles,
       signal,
     });

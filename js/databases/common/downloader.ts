@@ -6,6 +6,8 @@ import type { Doc, RevisionRef, Seq } from '../../protocol/types.js';
 export interface DownloaderOptions {
   /** Nothing was ever written to the target, so it is not searched for attachments. */
   isTargetEmpty?: boolean;
+  /** The app's `batch_size`. The planner chooses its own sizes. */
+  batchSize?: number;
   /** Report revisions with large files as `deferred`. This and the next two need the planner. */
   defersFiles?: boolean;
   /** Leave the link to other downloads while there are any. */

@@ -16,6 +16,8 @@ const FIRST_QUERY_ROWS = 10;
 export interface PageQueryOptions {
   changesOptions: ChangesOptions;
   maxQueryRows: number;
+  /** Do not make a query smaller because its rows have bodies. */
+  ignoresBytes?: boolean;
   /** From `createChangeFilter`, which also removes the bodies. */
   filter: (change: FeedRow) => boolean;
   /** Calls `db.changes()`. */
@@ -38,14 +40,13 @@ export interface QueriedPage {
 
 export class PageQuery {
   readonly #options: PageQueryOptions;
-  /** `undefined` if the rows have no bodies. */
+  /** `undefined` if only the number of rows is limited. */
   readonly #sizer: ReadSizer | undefined;
 
   constructor(options: PageQueryOptions) {
     this.#options = options;
-    this.#sizer = includesDocs(options.changesOptions)
-      ? new ReadSizer(TARGET_QUERY_BYTES, FIRST_QUERY_ROWS)
-      : undefined;
+    const limitsBytes = includesDocs(options.changesOptions) && !options.ignoresBytes;
+    this.#sizer = limitsBytes ? new ReadSizer(TARGET_QUERY_BYTES, FIRST_QUERY_ROWS) : undefined;
   }
 
   /** Reads `maxRows` rows, or fewer at the end of the feed. */

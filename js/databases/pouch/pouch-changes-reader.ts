@@ -1,6 +1,6 @@
 // Reads a changes feed with `db.changes()`. This is the plain route.
 import { badShapeError, RestartRequiredError } from '../../core/errors.js';
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { BUILTIN_BATCH_SIZE, isLargeBatchSize } from '../../core/options.js';
 import { markAsNetworkError } from '../../http/error-classes.js';
 import { startInterval } from '../../platform/timers.js';
 import {
@@ -65,6 +65,7 @@ export class PouchChangesReader implements ChangesReader {
     this.#pageQuery = new PageQuery({
       changesOptions,
       maxQueryRows: source.isRemote ? this.#pageRows : maxQueryRows,
+      ignoresBytes: source.isRemote && isLargeBatchSize(batchSize),
       filter,
       query: (query) => this.#query(query),
     });

@@ -3,7 +3,7 @@
 import pLimit, { type LimitFunction } from 'p-limit';
 import pMap from 'p-map';
 import { FastSyncError, isMissingRevision, revisionError, throwIfSet } from '../../core/errors.js';
-import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY } from '../../core/options.js';
+import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY, isLargeBatchSize } from '../../core/options.js';
 import { isNetworkError, markAsNetworkError } from '../../http/error-classes.js';
 import { isHtml } from '../../http/types.js';
 import { type BinaryData, byteLengthOf } from '../../platform/binary.js';
@@ -38,16 +38,21 @@ export class PouchDownloader implements Downloader {
   readonly #signal: AbortSignal;
   readonly #queue: RevisionQueue;
   /** PouchDB requests all attachments of a batch at once. */
-  readonly #limitDocs = pLimit(BUILTIN_BATCH_SIZE);
+  readonly #limitDocs: LimitFunction;
   readonly #limitAttachments: LimitFunction;
   #isTargetEmpty: boolean;
 
-  constructor(context: PouchContext, { isTargetEmpty = false, signal }: DownloaderOptions) {
+  constructor(context: PouchContext, options: DownloaderOptions) {
+    const { isTargetEmpty = false, batchSize, signal } = options;
     const { source, pluginOptions } = context;
     const defaultConcurrency = source.isRemote ? Infinity : DEFAULT_CONCURRENCY;
+    const readsWholeBatches = source.isRemote && isLargeBatchSize(batchSize);
     this.#context = context;
     this.#signal = signal;
-    this.#queue = new RevisionQueue(source, maxBufferBytesOf(pluginOptions), signal);
+    this.#queue = new RevisionQueue(source, maxBufferBytesOf(pluginOptions), signal, {
+      readsWholeBatches,
+    });
+    this.#limitDocs = pLimit(readsWholeBatches ? Infinity : BUILTIN_BATCH_SIZE);
     this.#limitAttachments = pLimit(pluginOptions.concurrency ?? defaultConcurrency);
     this.#isTargetEmpty = isTargetEmpty;
   }

@@ -1,5 +1,4 @@
 // Calls `bulkGet`, and finds out what its result says about each requested revision.
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
 import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get-results.js';
 import type { RevisionRef } from '../../protocol/types.js';
@@ -15,14 +14,16 @@ export interface RevisionRead {
 /**
  * Returns one outcome for each revision, in order.
  *
+ * @param builtinCount - How many revisions PouchDB's replicator would request at once.
  * @throws if a request fails, a local database fails for all revisions, or the signal aborts.
  */
 export async function readOutcomes(
   source: PouchSource,
   revisions: RevisionRef[],
   signal: AbortSignal,
+  builtinCount: number,
 ): Promise<RevisionRead[]> {
-  if (source.isRemote) return readAndConfirmOmissions(source, revisions, signal);
+  if (source.isRemote) return readAndConfirmOmissions(source, revisions, signal, builtinCount);
   const reads: RevisionRead[] = [];
   await isolateFailures(revisions, {
     run: async (part) => reads.push(...(await readOnce(source, part, signal))),
@@ -36,10 +37,11 @@ async function readAndConfirmOmissions(
   source: PouchSource,
   revisions: RevisionRef[],
   signal: AbortSignal,
+  builtinCount: number,
 ): Promise<RevisionRead[]> {
   const reads = await readOnce(source, revisions, signal);
   // If the app's own `bulkGet` omits a revision from a call of the usual size, that is on purpose.
-  const maxCredibleCount = isBuiltinMethod(source.pouch, 'bulkGet') ? 1 : BUILTIN_BATCH_SIZE;
+  const maxCredibleCount = isBuiltinMethod(source.pouch, 'bulkGet') ? 1 : builtinCount;
   if (revisions.length <= maxCredibleCount) return reads;
 
   const omitted = reads.filter(({ outcome }) => outcome.type === 'omitted');
@@ -47,7 +49,7 @@ async function readAndConfirmOmissions(
   const halfCount = Math.ceil(omitted.length / 2);
   while (omitted.length > 0) {
     const half = omitted.splice(0, halfCount).map(({ revision }) => revision);
-    for (const read of await readAndConfirmOmissions(source, half, signal)) {
+    for (const read of await readAndConfirmOmissions(source, half, signal, builtinCount)) {
       confirmed.set(read.revision, read);
     }
   }

@@ -28,6 +28,7 @@ export class RevisionQueue {
   /** Half of the buffer. The other half is read ahead while a result is written. */
   readonly #maxResultBytes: number;
   readonly #maxCallCount: number;
+  readonly #readsWholeBatches: boolean;
   readonly #sizer: ReadSizer;
   /** One list for each batch. A call does not span two batches. */
   readonly #unread: RevisionRef[][] = [];
@@ -37,12 +38,19 @@ export class RevisionQueue {
   #failure: { error: unknown } | undefined;
   readonly #updated = new Notifier();
 
-  constructor(source: PouchSource, maxBufferBytes: number, signal: AbortSignal) {
+  /** @param options.readsWholeBatches - Make one call for each batch, as PouchDB does. */
+  constructor(
+    source: PouchSource,
+    maxBufferBytes: number,
+    signal: AbortSignal,
+    options: { readsWholeBatches: boolean },
+  ) {
     const limits = source.isRemote ? REMOTE_LIMITS : LOCAL_LIMITS;
     this.#source = source;
     this.#signal = signal;
     this.#maxResultBytes = maxBufferBytes / 2;
     this.#maxCallCount = limits.maxCount;
+    this.#readsWholeBatches = options.readsWholeBatches;
     this.#sizer = new ReadSizer(maxBufferBytes * limits.bufferShare, limits.firstCount);
   }
 
@@ -96,10 +104,12 @@ export class RevisionQueue {
   }
 
   async #readFrom(batch: RevisionRef[]): Promise<void> {
-    const revisions = batch.splice(0, Math.min(this.#sizer.fittingCount, this.#maxCallCount));
+    const fittingCount = Math.min(this.#sizer.fittingCount, this.#maxCallCount);
+    const revisions = batch.splice(0, this.#readsWholeBatches ? batch.length : fittingCount);
     if (batch.length === 0) this.#unread.shift();
+    const builtinCount = this.#readsWholeBatches ? revisions.length : BUILTIN_BATCH_SIZE;
     let totalBytes = 0;
-    for (const read of await readOutcomes(this.#source, revisions, this.#signal)) {
+    for (const read of await readOutcomes(this.#source, revisions, this.#signal, builtinCount)) {
       const byteCount = read.outcome.type === 'found' ? totalJsonLength(read.outcome.docs) : 0;
       this.#buffered.push({ read, byteCount });
       totalBytes += byteCount;

@@ -225,6 +225,57 @@ for (const way of ['from', 'to']) {
   }
 }
 
+/** @type {Record<string, { notes: object[], options?: object, prepare?: (remote: any) => void }>} */
+const LARGE_BATCH_CASES = {
+  'small notes': { notes: makeDocs(2_000), options: { batch_size: 1_000 } },
+  'a `batches_limit` of 1': {
+    notes: makeDocs(2_000),
+    options: { batch_size: 1_000, batches_limit: 1 },
+  },
+  'one batch': { notes: makeDocs(1_000), options: { batch_size: 5_000 } },
+  'no checkpoints': { notes: makeDocs(1_500), options: { checkpoint: false } },
+  'large notes and a filter function': {
+    notes: makeDocs(1_000).map((note) => ({ ...note, text: 'x'.repeat(10_000) })),
+    options: { filter: () => true },
+  },
+  attachments: { notes: makeNotes({ noteCount: 500, attachments: { perNote: 1, bytes: 10 } }) },
+  'a `bulkGet` that omits notes': {
+    notes: makeDocs(500),
+    prepare(remote) {
+      const { bulkGet } = remote;
+      remote.bulkGet = (query) =>
+        bulkGet.call(remote, { ...query, docs: query.docs.filter(({ id }) => id.endsWith('0')) });
+    },
+  },
+};
+
+for (const way of ['from', 'to']) {
+  for (const [name, { notes, options, prepare }] of Object.entries(LARGE_BATCH_CASES)) {
+    test(`replicate.${way}() on the plain route needs no more round trips with a large batch_size and ${name}`, async (t) => {
+      async function measure(PouchDB) {
+        const { database, url } = await setupCouchDB(t);
+        const db = createLocalDb(t, PouchDB);
+        const [source, target] = way === 'to' ? [db, database] : [database, db];
+        await source.bulkDocs(notes);
+        await target.put({ _id: 'other' });
+        const remote = new PouchDB(url);
+        prepare?.(remote);
+        const replication = db.replicate[way](remote, { batch_size: 500, ...options });
+        const roundTrips = await countRoundTrips(() => replication);
+        return { roundTrips, writtenCount: (await replication).docs_written };
+      }
+
+      const builtin = await measure(getPouchVariants(9).builtin);
+      const plain = await measure(getPouchVariants(9).withoutWasm);
+
+      const summary = `built-in: ${builtin.roundTrips}, plain route: ${plain.roundTrips}`;
+      t.diagnostic(summary);
+      assert.equal(plain.writtenCount, builtin.writtenCount);
+      assert.ok(plain.roundTrips <= builtin.roundTrips, summary);
+    });
+  }
+}
+
 const AUTHORIZATIONS = { password: `Basic ${btoa('anna:secret')}`, token: 'Bearer anna' };
 
 /** Longer than any delay of the plugin, and shorter than the life of an idle connection. */
