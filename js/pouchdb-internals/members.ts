@@ -244,7 +244,7 @@ export interface PouchInstance extends EventEmitter, WrappableMethods {
   readonly auto_compaction?: boolean;
   readonly activeTasks?: ActiveTasks;
   /** Queues calls until the adapter has opened the database. */
-  readonly taskqueue?: { isReady: boolean };
+  readonly taskqueue?: { isReady: boolean; addTask(task: Callback): void };
 
   id(): Promise<string>;
   info(): Promise<DatabaseInfo>;
@@ -274,7 +274,8 @@ export interface PouchInstance extends EventEmitter, WrappableMethods {
   _close(callback: () => void): void;
   /** Only on remote databases. */
   _put?(doc: NewDoc, options: object, callback: Callback): void;
-  /** These three exist only on local databases. */
+  /** These four exist only on local databases. */
+  _getLocal?(id: string, callback: Callback<NewDoc>): void;
   _putLocal?(doc: NewDoc, options: object, callback: Callback): void;
   _removeLocal?(doc: NewDoc, options: object, callback: Callback): void;
   _getRevisionTree?(id: string, callback: Callback<RevisionRoot[]>): void;

@@ -1,10 +1,13 @@
 // Reads and writes the plugin's own `_local` documents in a local database. They are never
-// replicated, and bypass the app's wrappers, which are meant for the app's documents.
-import { hasStatus } from '../../core/errors.js';
+// replicated. The adapter is called directly, because a method that the app has wrapped or replaced
+// is meant for the app's documents.
+import { hasStatus, throwIfSet } from '../../core/errors.js';
 import type { PouchInstance } from '../../pouchdb-internals/members.js';
 import { getRawReader, withoutWrappers } from '../../pouchdb-internals/wrappers.js';
 import type { NewDoc } from '../../protocol/types.js';
 import { fromCallback } from '../../util/async.js';
+import { clone } from '../../util/clone.js';
+import { getProperty, hasMethod, isArray } from '../../util/guards.js';
 import { MAX_LOCAL_DOC_IDLE_MS, type PouchDatabase } from './pouch-database.js';
 
 /** Tries of an update. Conflicts are rare, and only occur if two writers overlap. */
@@ -15,13 +18,13 @@ type Update = object | undefined;
 
 /** Returns a document that only has an `_id` if none is stored. */
 export async function readLocalDoc(database: PouchDatabase, id: string): Promise<NewDoc> {
-  const get = getRawReader(database.pouch);
   try {
-    return await database.call(() => get(id), MAX_LOCAL_DOC_IDLE_MS);
+    const doc = await database.call(() => get(database.pouch, id), MAX_LOCAL_DOC_IDLE_MS);
+    if (doc) return doc;
   } catch (error) {
     if (!hasStatus(error, 404)) throw error;
-    return { _id: id };
   }
+  return { _id: id };
 }
 
 /** Creates or updates a document. After a conflict, `getUpdate` is called again. */
@@ -48,12 +51,36 @@ export async function removeLocalDoc(database: PouchDatabase, id: string): Promi
   await upsertLocalDoc(database, id, (doc) => (doc._rev ? { _deleted: true } : undefined));
 }
 
-/**
- * Calls the adapter directly, so that a `put` that the app has replaced does not see the document.
- */
-function put(db: PouchInstance, doc: NewDoc): Promise<unknown> {
+async function get(db: PouchInstance, id: string): Promise<NewDoc | undefined> {
+  const { taskqueue } = db;
+  if (taskqueue?.isReady === false) await fromCallback((callback) => taskqueue.addTask(callback));
+  assertOpen(db);
+  // The `indexeddb` adapter has `_getLocal` from PouchDB 9 on.
+  if (!db._getLocal) return getRawReader(db)(id);
+  return fromCallback((callback) => db._getLocal?.(id, callback));
+}
+
+/** Does what PouchDB's `put` does with a `_local` document. */
+async function put(db: PouchInstance, doc: NewDoc): Promise<unknown> {
+  assertOpen(db);
   const write = doc._deleted ? db._removeLocal?.bind(db) : db._putLocal?.bind(db);
-  // Only the public method rejects if the instance was closed or destroyed.
-  if (!write || db._destroyed || db._closed) return withoutWrappers(db, 'put')(doc);
-  return fromCallback((callback) => write(doc, {}, callback));
+  if (write) return fromCallback((callback) => write(doc, {}, callback));
+  // An adapter may implement the public methods instead.
+  if (!hasMethod(db, '_bulkDocs')) return withoutWrappers(db, 'put')(doc);
+  return putInBulk(db, doc);
+}
+
+/** For the `indexeddb` adapter. It changes the document, and returns a conflict as a row. */
+async function putInBulk(db: PouchInstance, doc: NewDoc): Promise<void> {
+  const request = { docs: [clone(doc)] };
+  const rows = await fromCallback((callback) =>
+    db._bulkDocs(request, { new_edits: true }, callback),
+  );
+  throwIfSet(isArray(rows) && rows.find((row) => getProperty(row, 'error')));
+}
+
+/** These are the errors of PouchDB's methods (`adapterFun` in pouchdb-utils). */
+function assertOpen(db: PouchInstance): void {
+  if (db._closed) throw new Error('database is closed');
+  if (db._destroyed) throw new Error('database is destroyed');
 }
