@@ -1,9 +1,11 @@
 // ESLint rules that find mistakes. Formatting is left to Prettier.
 import js from '@eslint/js';
 import { defineConfig, globalIgnores } from 'eslint/config';
+import baseline from 'eslint-plugin-baseline-js';
 import simpleImportSort from 'eslint-plugin-simple-import-sort';
 import globals from 'globals';
 import tseslint from 'typescript-eslint';
+import { BASELINE_YEAR, LATER_FEATURES } from './scripts/lib/oldest-browsers.mjs';
 
 const UNUSED_VARIABLE_OPTIONS = {
   argsIgnorePattern: '^_',
@@ -52,6 +54,22 @@ const spreadOnlyArrays = {
   },
 };
 
+/**
+ * Returns the rule against the built-ins and Web APIs that a supported browser may lack.
+ *
+ * @param {string[]} exceptions Their IDs in web-features, which the rule's messages show.
+ * @returns {import('eslint').Linter.RulesRecord}
+ */
+function baselineRule(...exceptions) {
+  const options = {
+    available: BASELINE_YEAR,
+    includeJsBuiltins: { preset: 'type-aware' },
+    includeWebApis: { preset: 'type-aware' },
+    ignoreFeatures: [...LATER_FEATURES, ...exceptions],
+  };
+  return { 'baseline/use-baseline': ['error', options] };
+}
+
 export default defineConfig(
   globalIgnores([
     '.tools',
@@ -70,6 +88,7 @@ export default defineConfig(
     files: ['js/**/*.ts'],
     extends: [tseslint.configs.recommendedTypeChecked],
     plugins: {
+      baseline: { rules: baseline.rules },
       local: { rules: { 'spread-only-arrays': spreadOnlyArrays } },
       'simple-import-sort': simpleImportSort,
     },
@@ -88,6 +107,7 @@ export default defineConfig(
       '@typescript-eslint/only-throw-error': ['error', ALLOW_UNKNOWN_ERRORS],
       '@typescript-eslint/prefer-promise-reject-errors': ['error', ALLOW_UNKNOWN_ERRORS],
       '@typescript-eslint/switch-exhaustiveness-check': 'error',
+      ...baselineRule(),
       'local/spread-only-arrays': 'error',
       'no-duplicate-imports': 'error',
       'no-nested-ternary': 'error',
@@ -116,9 +136,26 @@ export default defineConfig(
           selector: 'CallExpression[callee.name=/^set(Timeout|Interval)$/]',
           message: 'A timer would keep an Angular app unstable. Use js/platform/timers.ts.',
         },
+        {
+          selector: String.raw`Literal[regex.pattern=/\(\?<[=!]/]`,
+          message: 'Safari has no lookbehind before 16.4.',
+        },
       ],
     },
   },
+  // These files work without the features, or their callers do.
+  { files: ['js/api/verify.ts'], rules: baselineRule('aborting') },
+  { files: ['js/platform/gzip.ts'], rules: baselineRule('compression-streams', 'streams') },
+  {
+    files: ['js/pouchdb-internals/adapters/per-tab-sequences.ts', 'js/util/web-locks.ts'],
+    rules: baselineRule('web-locks'),
+  },
+  // This file only runs in Node.
+  { files: ['js/http/node-agent.ts'], rules: baselineRule('url', 'url-canparse') },
+  // All supported browsers have the members that these files use, but not the whole feature.
+  { files: ['js/http/why-unreachable.ts'], rules: baselineRule('url') },
+  { files: ['js/platform/binary.ts'], rules: baselineRule('file') },
+  { files: ['js/pouchdb-internals/adapters/indexed-db.ts'], rules: baselineRule('indexeddb') },
   {
     // This file extends the global namespace of @types/pouchdb-replication. TypeScript merges the
     // interfaces only if their type parameters are identical, including unused ones and `{}`.

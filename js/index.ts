@@ -10,6 +10,7 @@ import { assertValidOptions, copyOptions } from './core/options.js';
 import { setWasmSource } from './engine/wasm-source.js';
 import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.js';
 import { pendingUploads as runPendingUploads } from './pending/find-pending.js';
+import { assertSupportedRuntime } from './platform/environment.js';
 import type {
   BulkGetOptions,
   FastSync,
@@ -43,6 +44,7 @@ function withOptions(options: Options): (PouchDB: unknown) => void {
  * Install it before other plugins, and before you open a database. Their code runs in any order,
  * but in another one the plugin may be slower, or PouchDB's built-in replicator runs. A warning says
  * so if the replication functions were already wrapped, or the remote database was already open.
+ * In a browser that is too old for it, it warns once, and leaves PouchDB unchanged.
  *
  * @throws `TypeError` from `PouchDB.plugin(fastSync)` if this PouchDB has no replication. Install
  *   `pouchdb-replication` first.
@@ -77,6 +79,7 @@ export default fastSync;
  * @throws {@link FastSyncError} if the source is unavailable, a `_bulk_get` request keeps failing,
  *   or any attachment cannot be read.
  * @throws `Error` with the message `cancelled` if `state.cancelled` was set.
+ * @throws `Error` in a browser that is too old for the plugin.
  */
 export function getDocs<Content extends object = object>(
   src: PouchDB.Database<Content>,
@@ -90,6 +93,7 @@ export async function getDocs(
   diffs: Record<string, { missing?: string[] }>,
   state: { cancelled?: boolean },
 ): Promise<{ ok: boolean; docs: object[] }> {
+  assertSupportedRuntime('getDocs');
   return runGetDocs(src, target, clone(diffs), state);
 }
 
@@ -135,12 +139,14 @@ export async function bulkGet(
  * @param remote - The remote database, or its URL as it is passed to the replication.
  * @param options - The filter of the replication that uploads, if it has one.
  * @throws `TypeError` unless `db` is local and `remote` is remote.
+ * @throws `Error` in a browser that is too old for the plugin.
  */
 export async function pendingUploads(
   db: PouchDB.Database<object>,
   remote: string | PouchDB.Database<object>,
   options?: PouchDB.Replication.ReplicateOptions,
 ): Promise<string[]> {
+  assertSupportedRuntime('pendingUploads');
   return runPendingUploads(db, remote, options);
 }
 
@@ -158,12 +164,14 @@ export async function pendingUploads(
  * @throws `TypeError` if an argument is invalid.
  * @throws {@link FastSyncError} if a database fails.
  * @throws The signal's reason if it aborts.
+ * @throws `Error` in a browser that is too old for the plugin.
  */
 export async function verify(
   db: PouchDB.Database<object>,
   remote: string | PouchDB.Database<object>,
   options?: VerifyOptions & PouchDB.Replication.SyncOptions,
 ): Promise<VerifyResult> {
+  assertSupportedRuntime('verify');
   return runVerify(db, remote, options);
 }
 

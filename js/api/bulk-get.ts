@@ -12,6 +12,7 @@ import {
 } from '../databases/couch/documents/planned-bulk-get.js';
 import type { Server } from '../databases/couch/server/server.js';
 import { openDatabase, serverOf } from '../databases/open.js';
+import { isSupportedRuntime } from '../platform/environment.js';
 import { detectBuild } from '../pouchdb-internals/detect-build.js';
 import {
   type BulkGetQuery,
@@ -38,6 +39,7 @@ async function tryEngine(
   db: PouchInstance,
   query: BulkGetQuery,
 ): Promise<BulkGetResponse | undefined> {
+  if (!isSupportedRuntime()) return undefined;
   const stats = new StatsCollector();
   detectBuild(db.constructor);
   const database = await openDatabase(db, { stats, log: new Log() });

@@ -2,6 +2,7 @@
 // database call. No module of PouchDB is patched. With `fastSync: false`, the built-in functions
 // run.
 import { Log } from '../core/log.js';
+import { isSupportedRuntime, UNSUPPORTED_RUNTIME } from '../platform/environment.js';
 import { registerTab } from '../pouchdb-internals/adapters/per-tab-sequences.js';
 import {
   HIDDEN_SOURCE_ADVICE,
@@ -26,7 +27,7 @@ const INSTALLATION_KEY = Symbol.for('pouchdb-fast-sync installation');
 /** PouchDB 7 has replaced `ajax` with `fetch`, on which the plugin's requests are built. */
 const MIN_POUCHDB_VERSION = 7;
 
-/** The prototypes of older versions that a warning has named. */
+/** The prototypes of the constructors about which {@link isSupported} has warned. */
 const unsupportedPrototypes = new WeakSet<object>();
 
 interface Installation {
@@ -38,7 +39,7 @@ interface Installation {
 /**
  * If other code has already replaced one of PouchDB's two functions, this only logs a warning. That
  * code would either be lost, or would keep calling the built-in replicator. A PouchDB below
- * version 7 is left unchanged too.
+ * version 7, and any PouchDB in an unsupported browser, is left unchanged too.
  *
  * @param defaults - The options for every replication.
  * @throws {TypeError} if this PouchDB has no replication.
@@ -57,10 +58,7 @@ export function install(PouchDB: unknown, defaults: Options): void {
   }
 
   const log = new Log(defaults.logger);
-  if (parseInt(PouchDB.version ?? '', 10) < MIN_POUCHDB_VERSION) {
-    warnAboutVersionOnce(PouchDB, log);
-    return;
-  }
+  if (!isSupported(PouchDB, log)) return;
 
   const builtin = { replicate: PouchDB.replicate, sync: PouchDB.sync };
   const replaced = FUNCTION_NAMES.find((name) => !isBuiltinFunction(builtin[name], name));
@@ -75,25 +73,38 @@ export function install(PouchDB: unknown, defaults: Options): void {
 
   const installation = { builtin, functions: createReplicateFunctions(PouchDB, builtin, defaults) };
   Object.defineProperty(prototype, INSTALLATION_KEY, { value: installation });
-  replaceFunctions(PouchDB, installation);
+  replaceFunctions(PouchDB, installation, log);
   recordNewDatabases(PouchDB);
   registerTabOnOpen(PouchDB, log);
 }
 
-/** The bundle for script tags installs itself, and the app may install it again with options. */
-function warnAboutVersionOnce({ prototype, version }: PouchConstructor, log: Log): void {
-  if (unsupportedPrototypes.has(prototype)) return;
-  unsupportedPrototypes.add(prototype);
-  log.warnAboutSetup(
+/** Warns if it is not. */
+function isSupported(PouchDB: PouchConstructor, log: Log): boolean {
+  const warning = warningAboutSupport(PouchDB);
+  if (!warning) return true;
+  // The bundle for script tags installs itself, and the app may install it again with options.
+  if (!unsupportedPrototypes.has(PouchDB.prototype)) log.warnAboutSetup(warning);
+  unsupportedPrototypes.add(PouchDB.prototype);
+  return false;
+}
+
+function warningAboutSupport({ version = '' }: PouchConstructor): string | undefined {
+  if (!isSupportedRuntime())
+    return `${UNSUPPORTED_RUNTIME}, so PouchDB's built-in replicator runs.`;
+  const isOutdated = parseInt(version, 10) < MIN_POUCHDB_VERSION;
+  if (!isOutdated) return undefined;
+  return (
     `PouchDB ${version} is not supported, so its built-in replicator runs instead of this ` +
-      'plugin. Upgrade to PouchDB 7.3.1 or later.',
+    'plugin. Upgrade to PouchDB 7.3.1 or later.'
   );
 }
 
-function replaceFunctions(PouchDB: PouchConstructor, installation: Installation): void {
+function replaceFunctions(PouchDB: PouchConstructor, installation: Installation, log: Log): void {
   const forwardTo = (name: keyof PluginFunctions): ReplicateFunction =>
     function (...args) {
-      return installation.functions[name].apply(this, args);
+      // The installation may have relied on a polyfill that was removed since.
+      const functions = isSupported(PouchDB, log) ? installation.functions : installation.builtin;
+      return functions[name].apply(this, args);
     };
   const replacements = { replicate: forwardTo('replicate'), sync: forwardTo('sync') };
   const replaceOn = (constructor: PouchConstructor) => {

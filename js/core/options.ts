@@ -91,11 +91,13 @@ export function assertValidOptions(
     throw new TypeError(`${caller}: expected an object of options, got ${describe(options)}`);
   }
   const rules = caller === 'fastSync.with' ? PLUGIN_RULES : REPLICATION_RULES;
+  const names = Object.keys(rules);
   for (const [name, value] of Object.entries(options)) {
-    const rule = Object.hasOwn(rules, name) ? rules[name] : undefined;
+    const rule = names.includes(name) ? rules[name] : undefined;
     if (!rule) {
-      const names = Object.keys(rules).join(', ');
-      throw new TypeError(`${caller}: unknown option "${name}"; the options are ${names}`);
+      throw new TypeError(
+        `${caller}: unknown option "${name}"; the options are ${names.join(', ')}`,
+      );
     }
     if (value !== undefined && !rule.isValid(value)) {
       throw new TypeError(`${caller}: "${name}" must be ${rule.expected}, got ${describe(value)}`);

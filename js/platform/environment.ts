@@ -20,6 +20,19 @@ export const isMainThread =
 
 export const isBun = Boolean(nodeProcess?.versions?.['bun']);
 
+/** The start of a message about a runtime for which {@link isSupportedRuntime} is false. */
+export const UNSUPPORTED_RUNTIME = 'This browser or runtime is too old for the plugin';
+
+/** False in the browsers before those of scripts/lib/oldest-browsers.mjs. */
+export function isSupportedRuntime(): boolean {
+  return typeof Object.hasOwn === 'function';
+}
+
+/** @throws unless {@link isSupportedRuntime} is true. */
+export function assertSupportedRuntime(caller: string): void {
+  if (!isSupportedRuntime()) throw new Error(`${caller}: ${UNSUPPORTED_RUNTIME}`);
+}
+
 let usesNodeBuild = hasNode && !globals.document;
 
 /**

@@ -5,6 +5,7 @@
 // functions, which hide it, and a proxy or another bound function looks exactly the same. So they
 // are recorded while the database is opened, and are later compared by identity. In case of doubt,
 // code counts as the app's, which only costs time.
+import { isSupportedRuntime } from '../platform/environment.js';
 import { clone } from '../util/clone.js';
 import { getProperty } from '../util/guards.js';
 import { HttpSetup } from './http-setup.js';
@@ -137,6 +138,7 @@ function withRecording(adapter: Adapter): Adapter {
   const isHttpAdapter = isBuiltinFunction(adapter, 'httpAdapter');
   return new Proxy(adapter, {
     apply(_adapter, db: PouchInstance, [options, callback]: Parameters<Adapter>) {
+      if (!isSupportedRuntime()) return adapter.call(db, options, callback);
       // An adapter also runs again to reconnect a database, whose methods may have been replaced.
       const isOpening = db.taskqueue?.isReady === false;
       const record = isOpening ? (readRecord(db) ?? createRecord(db)) : undefined;

@@ -204,7 +204,7 @@ function handleDatabaseRoot(db, request) {
  */
 function routeInDatabase(db, request, subpath) {
   const [segment] = subpath;
-  if (Object.hasOwn(DATABASE_ENDPOINTS, segment)) {
+  if (Object.keys(DATABASE_ENDPOINTS).includes(segment)) {
     const handlers = DATABASE_ENDPOINTS[segment];
     const handler = handlers[request.method];
     if (handler) return handler(db, request);
