@@ -238,7 +238,7 @@ export abstract class Database {
   abstract readFromAllReplicas(revisions: RevisionRef[], operation: string): Promise<unknown>;
 
   /**
-   * Reads a revision with attachment stubs, if that needs no request.
+   * Reads a revision with its history and attachment stubs, if that needs no request.
    *
    * @returns `undefined` if that fails, as after a compaction, or if the app's code may transform
    *   what a replication reads.

@@ -100,7 +100,7 @@ export class Batch {
     const { isAssumed } = await this.#params.diff;
     const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
     let isDivided = upload !== undefined || ((await this.#params.fetchJob)?.hasMore ?? false);
-    const request = { docs, signal, restoreAttachments, isDiffAssumed: isAssumed };
+    const request = { docs, signal, restoreAttachments };
     const onPart = (part: Doc[]) => {
       isDivided = true;
       onConfirmed?.(part);

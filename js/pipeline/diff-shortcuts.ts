@@ -1,18 +1,24 @@
-// Skips the request for a diff if its result is almost certain. A wrong guess only costs time: the
-// target is sent revisions that it already has, and ignores them.
+// Skips the request for a diff in two cases: the target was empty a moment ago, or the local feed
+// ends with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
 //
 // The comparison of pulled revisions is only postponed. See replication/echoes.ts.
 import { messageOf } from '../core/errors.js';
+import { totalStubBytes } from '../databases/common/attachment-stubs.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
-import { revisionKey } from '../protocol/revisions.js';
+import { attachmentsOf, leavesOfAll, revisionKey } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { BulkDocsResult, Change } from '../protocol/types.js';
+import type { BulkDocsResult, Change, Doc } from '../protocol/types.js';
+import { utf8Length } from '../util/json.js';
+import { maxQueuedChangesOf } from './batch-limits.js';
 import type { TransferContext } from './context.js';
 
 /** Up to this many changes look like edits by a person, rather than like an import. */
 const MAX_SMALL_BATCH_CHANGES = 50;
+
+/** Uploading this much in vain takes about one round trip on a slow uplink, as the diff would. */
+const MAX_UNCOMPARED_BYTES = 8_000;
 
 /** Hints about which revisions the server has, based on the records of earlier transfers. */
 export interface UploadHints {
@@ -46,6 +52,8 @@ export class DiffShortcuts {
   #failuresToPass: DiffHints['failuresToPass'];
   #hints: DiffHints;
   #comparesUpToSeq = 0;
+  /** The changes that {@link #isStillEmpty} was asked about. */
+  #changeCount = 0;
 
   constructor(context: TransferContext, diff: DiffFunction, hints: DiffHints) {
     this.#context = context;
@@ -97,20 +105,19 @@ export class DiffShortcuts {
     const { isTargetEmpty, hasRunBefore, isRetry, uploads, priorityRevisions } = this.#hints;
     await this.#hints.targetChecked;
     const alreadyWritten = await priorityRevisions;
-    const isSmall = changes.length <= MAX_SMALL_BATCH_CHANGES;
     const mayBeSent =
       this.#comparesUpToSeq > 0 &&
       changes.some(({ seq }) => seqNumber(seq) <= this.#comparesUpToSeq);
     const canSkipDiff = target.canSkipDiff && !mayBeSent;
-    if (isTargetEmpty && canSkipDiff && (!isSmall || (await this.#isStillEmpty()))) {
+    if (isTargetEmpty && canSkipDiff && (await this.#isStillEmpty(changes))) {
       const missing = allMissing(changes);
       if (alreadyWritten) {
         for (const leaf of missing.list()) if (alreadyWritten.has(leaf)) missing.delete(leaf);
       }
       return { missing, failed: [] };
     }
-    const mayBeNewEdits = isSmall && hasRunBefore && !isRetry && canSkipDiff;
-    if (mayBeNewEdits && (await uploads?.areNewEdits(changes))) {
+    const mayGuess = uploads && hasRunBefore && !isRetry && canSkipDiff;
+    if (mayGuess && (await this.#isSmallTail(changes)) && (await uploads.areNewEdits(changes))) {
       // The feed of the `indexeddb` adapter may repeat these rows before their upload is recorded.
       this.compareUpTo(Math.max(...changes.map(({ seq }) => seqNumber(seq))));
       return { missing: allMissing(changes), failed: [], isAssumed: true };
@@ -130,12 +137,34 @@ export class DiffShortcuts {
     return { ...toErrorResult(change, error), message, reason: message };
   }
 
-  /**
-   * A few changes may have been written a moment ago, and transferred by another replication. For a
-   * local target, ruling that out takes one read instead of one for each change.
-   */
-  async #isStillEmpty(): Promise<boolean> {
-    const { target } = this.#context;
+  async #isStillEmpty(changes: Change[]): Promise<boolean> {
+    const { target, options } = this.#context;
+    this.#changeCount += changes.length;
+    // Another device may upload the same revisions, so this reaches no further than a diff does.
+    if (target.isRemote && this.#changeCount > maxQueuedChangesOf(options)) return false;
+    if (changes.length > MAX_SMALL_BATCH_CHANGES) return true;
+    // A few changes may have been written a moment ago, and transferred by another replication. For
+    // a local target, ruling that out takes one read instead of one for each change.
     return !target.isRemote && target.isEmpty();
   }
+
+  /** Whether these are the last changes of a local source, and their upload is known to be small. */
+  async #isSmallTail(changes: Change[]): Promise<boolean> {
+    const { source } = this.#context;
+    const last = changes[changes.length - 1];
+    if (!last || changes.length > MAX_SMALL_BATCH_CHANGES) return false;
+    if (seqNumber(last.seq) < (await source.updateSeq())) return false;
+    let byteCount = 0;
+    for (const leaf of leavesOfAll(changes)) {
+      const doc = await source.readUntransformed(leaf);
+      byteCount += doc ? uploadBytesOf(doc) : Infinity;
+      if (byteCount > MAX_UNCOMPARED_BYTES) return false;
+    }
+    return true;
+  }
+}
+
+/** Includes the data of the stubs, in base64. */
+function uploadBytesOf(doc: Doc): number {
+  return utf8Length(JSON.stringify(doc)) + (totalStubBytes(attachmentsOf(doc)) * 4) / 3;
 }

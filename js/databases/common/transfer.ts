@@ -18,8 +18,6 @@ export interface TransferSettings {
 export interface WriteRequest {
   docs: Doc[];
   signal: AbortSignal;
-  /** The target was not asked whether it lacks the documents. */
-  isDiffAssumed?: boolean;
   /** Start no request while other documents are being uploaded. */
   isLowPriority?: boolean;
   /** Downloads the attachment data that the target has lost, and returns whether there was any. */

@@ -256,8 +256,8 @@ export class PouchDatabase extends Database implements PouchSource, RevisionTree
     const methods: MethodName[] = ['get', 'bulkGet', 'getAttachment'];
     if (!methods.every((name) => this.isUnmodified(name))) return undefined;
     if (isWrapped(pouch, 'get') || isWrapped(pouch, 'bulkGet')) return undefined;
-    const read = this.call(() => pouch.get(id, { rev }));
-    return read.catch(this.log.ignoreFailureOf('Reading an earlier revision'));
+    const read = this.call(() => pouch.get(id, { rev, revs: true }));
+    return read.catch(this.log.ignoreFailureOf('Reading a revision'));
   }
 
   override waitForIndexes(): Promise<void> {

@@ -8,16 +8,14 @@ import { isPermanent } from '../../../http/error-classes.js';
 import { retryAfterOf } from '../../../http/retry-delays.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
 import type { DiffFunction } from '../../../protocol/diff-result.js';
-import { attachmentsOf, docsToLeaves, revisionOf } from '../../../protocol/revisions.js';
 import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
-import { MIN_LARGE_BYTES } from '../../common/lacking-files.js';
 import type { TransferSettings, WriteRequest } from '../../common/transfer.js';
 import type { WriteTally } from '../../common/write-tally.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server } from '../server/server.js';
 import { type BulkDocsRequest, UploadCompressor } from './upload-compressor.js';
-import { binaryByteLengthOf, UploadEncoder } from './upload-encoding.js';
+import { UploadEncoder } from './upload-encoding.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
 
 const OPERATION = 'Writing documents';
@@ -43,13 +41,11 @@ interface Upload {
 export class Uploader {
   readonly #target: Server;
   readonly #settings: TransferSettings;
-  readonly #diff: DiffFunction;
   readonly #compressor: UploadCompressor;
 
   constructor(target: Server, settings: TransferSettings, diff: DiffFunction) {
     this.#target = target;
     this.#settings = settings;
-    this.#diff = diff;
     this.#compressor = new UploadCompressor(target, settings, diff);
   }
 
@@ -71,7 +67,6 @@ export class Uploader {
         retriedDocs: new Set<Doc>(),
         encoder: new UploadEncoder(),
       };
-      if (request.isDiffAssumed) await this.#skipPresent(upload);
       for (const docs of splitAtDesignDocs(tally.unresolvedDocs, batchSize)) {
         await this.#sendInOrder(docs, upload);
       }
@@ -79,17 +74,6 @@ export class Uploader {
     } catch (error) {
       return error;
     }
-  }
-
-  /** Another tab may have uploaded large documents, or a replication just before it ended. */
-  async #skipPresent({ tally, stubCopies, signal }: Upload): Promise<void> {
-    const docs = tally.unresolvedDocs.filter((doc) => isLarge(stubCopies.get(doc) ?? doc));
-    if (docs.length === 0) return;
-    const { failureCount } = this.#target.outages;
-    const { missing, failed } = await this.#diff(docsToLeaves(docs), signal);
-    const isPresent = (doc: Doc) =>
-      !missing.has(revisionOf(doc)) && !failed.some(({ id }) => id === doc._id);
-    tally.recordUpload(docs.filter(isPresent), [], failureCount);
   }
 
   /** Each round resolves documents, or removes copies with stubs. */
@@ -184,11 +168,6 @@ export class Uploader {
 function discardCopies(job: Job<Doc>, { stubCopies }: Upload, rejectedDocs: Doc[]): void {
   for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
   job.end(new OutdatedJobError());
-}
-
-/** Whether the document is worth a diff if the server may have it. */
-function isLarge(doc: Doc): boolean {
-  return binaryByteLengthOf(attachmentsOf(doc)) >= MIN_LARGE_BYTES;
 }
 
 function selectRejected(docs: Doc[], rejections: BulkDocsResult[]): Doc[] {
