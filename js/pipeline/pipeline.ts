@@ -43,7 +43,7 @@ import type { Stages } from './stages.js';
 /** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */
 const FETCH_BUFFER_SHARE = 3 / 4;
 
-/** A live local feed delivers changes one by one. While this many batches wait, they accumulate. */
+/** A live feed delivers changes one by one. While this many batches wait, they accumulate. */
 const MAX_QUEUED_LIVE_BATCHES = 2;
 
 /** Long enough for a local feed to deliver a hundred rows, and too short to notice in an edit. */
@@ -112,6 +112,10 @@ export class Pipeline {
   #processedSeq: Seq;
   /** The end of the latest page, if that page needed no work and has not been reported yet. */
   #skippedSeq: Seq | undefined;
+  /** Whether the caller is working on a batch of the queue, or waiting for its checkpoint. */
+  #isCallerBusy = false;
+  /** Whether a live feed has rows that wait for the caller. */
+  #hasWaitingEdits = false;
   #changeCount = 0;
   #hasTestedRecovery = false;
   /** The changes after the latest page that was taken, if the source reports them. */
@@ -162,6 +166,8 @@ export class Pipeline {
   async nextBatch({ onIdle, onSkipped }: NextBatchCallbacks = {}): Promise<Batch> {
     const { retryQueue } = this.#options.stages;
     let hasReportedIdle = false;
+    this.#isCallerBusy = false;
+    this.#consumed.notifyAll();
     while (true) {
       throwIfAborted(this.#signal);
       const [next] = this.#queue;
@@ -192,7 +198,8 @@ export class Pipeline {
 
       // A revision that is only missing will probably appear soon, so that does not count as idle.
       const isIdle = retryDelayMs === undefined || retryQueue.firstError !== undefined;
-      if (onIdle && isIdle && retryQueue.deferred.isEmpty && !hasReportedIdle) {
+      const hasWork = this.#hasWaitingEdits || !retryQueue.deferred.isEmpty;
+      if (onIdle && isIdle && !hasWork && !hasReportedIdle) {
         hasReportedIdle = true;
         retryQueue.takeUnreportedError();
         onIdle(retryQueue.firstError);
@@ -230,6 +237,7 @@ export class Pipeline {
       startsSmall: context.target.isRemote && !isDiffOnly,
       maxQueryRows: builtinReadSize(context.options.batch_size),
       filter: this.#filter,
+      beforeLivePage: context.source.isRemote ? undefined : () => this.#letEditsAccumulate(),
       onLateRow: (row) => this.#queueLateRow(row),
       stats: context.stats,
       log: context.log,
@@ -252,6 +260,7 @@ export class Pipeline {
         await this.#consumed.wait(this.#signal);
       if (this.#signal.aborted || this.#failure) return;
       const listed = await this.#reader.next();
+      this.#hasWaitingEdits = false;
       throwIfAborted(this.#signal);
       const page = this.#selectRelevant(listed);
       if (page.changes.length === 0 && !page.isEnd) {
@@ -326,6 +335,13 @@ export class Pipeline {
     }
     this.#skippedSeq = lastSeq;
     this.#produced.notifyAll();
+  }
+
+  /** As in PouchDB, the edits that are made during a batch and its checkpoint share the next one. */
+  async #letEditsAccumulate(): Promise<void> {
+    this.#hasWaitingEdits = true;
+    while ((this.#isCallerBusy || this.#queue.length > 0) && !this.#signal.aborted)
+      await this.#consumed.wait(this.#signal);
   }
 
   /** A live feed delivers a pulled backlog row by row, and each page costs a local write. */
@@ -416,6 +432,7 @@ export class Pipeline {
 
   #dequeue(batch: Batch): Batch {
     this.#queue.shift();
+    this.#isCallerBusy = true;
     this.#wasDeferredLast = false;
     this.#pendingChanges = batch.page.pending ?? this.#pendingChanges;
     this.#consumed.notifyAll();

@@ -460,7 +460,7 @@ export class AttemptStartup {
 
   /** See {@link FeedGuard.needsEarlyCheckpoint}. */
   async #writeEarlyCheckpoint(checkpointer: Checkpointer): Promise<void> {
-    checkpointer.touch({ isUrgent: true });
+    checkpointer.touch();
     await checkpointer.flush();
     throwIfAborted(this.#options.signal);
     this.#feedGuard.confirmBacklog();

@@ -129,7 +129,7 @@ export class Attempt implements PushAttempt {
       case 'write':
         return this.#write(task.docs, task.hasMore);
       case 'finishBatch':
-        return this.#finishBatch(task.isUrgent);
+        return this.#finishBatch();
     }
   }
 
@@ -201,7 +201,7 @@ export class Attempt implements PushAttempt {
   }
 
   async #skipChanges(seq: Seq): Promise<void> {
-    await this.#advance(seq, [], { isUrgent: false });
+    await this.#advance(seq, []);
     this.#direction.hooks.onAdvanced();
     this.#reportIdlePush();
     // A backlog may end with changes that are filtered out.
@@ -285,7 +285,7 @@ export class Attempt implements PushAttempt {
     this.#checkpointer.addSamples(result.samples);
     if (result.results.some(isDenial)) catchUpLock?.markDenied(name);
     // `last_seq` cannot advance in the middle of a batch, but a restore has to be detectable.
-    if (hasMore) this.#checkpointer.touch({ isUrgent: false });
+    if (hasMore) this.#checkpointer.touch();
 
     let { fatalError } = result;
     try {
@@ -301,7 +301,7 @@ export class Attempt implements PushAttempt {
     };
   }
 
-  async #finishBatch(isUrgent: boolean): Promise<TaskResult> {
+  async #finishBatch(): Promise<TaskResult> {
     const { context, isPush } = this.#direction;
     const batch = this.#currentBatch();
     const { changes, lastSeq, isEnd, pending } = batch.page;
@@ -311,12 +311,13 @@ export class Attempt implements PushAttempt {
 
     this.#checkpointer.addSourceChanges(changes);
     this.#checkpointer.addSamples(leavesOfAll(presentChanges));
-    await this.#advance(lastSeq, changes, { isUrgent });
+    await this.#advance(lastSeq, changes);
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
     const confirmation = isCaughtUp ? this.#observer?.caughtUp() : undefined;
     const pushWait = isEnd && !isPush ? awaitLater(this.#waitForPush()) : undefined;
     const awaitsCheckpoint = isEnd && !this.#continuesDuringCheckpoint;
-    if (awaitsCheckpoint || this.#mustAwaitCheckpoint(changes)) await this.#checkpointer.flush();
+    if (awaitsCheckpoint || this.#mustAwaitCheckpoint)
+      await this.#checkpointer.flush({ isAwaited: !this.hasDeferred });
     await confirmation;
     await pushWait;
     if (isCaughtUp) await this.#finishCatchingUp();
@@ -339,14 +340,14 @@ export class Attempt implements PushAttempt {
     this.#pushCheckpoint = pushProgress.flushEchoes();
   }
 
-  /** Whether the next batch has to wait for the checkpoint of these changes, as in PouchDB. */
-  #mustAwaitCheckpoint(changes: Change[]): boolean {
+  /**
+   * Whether the next batch has to wait for the checkpoint of this one, as in PouchDB. Only the
+   * batches of a backlog may share one.
+   */
+  get #mustAwaitCheckpoint(): boolean {
     const { source, target, hasBuiltinLimits } = this.#direction.context;
-    if (hasBuiltinLimits || source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
-    // If two devices resolve a conflict differently, their merges conflict again. That only ends
-    // when a merge is replaced before the other device gets it, which this wait makes likely.
-    const hasConflicts = changes.some((change) => change.leaves.length > 1);
-    if (this.#hasReachedEnd && hasConflicts) return true;
+    if (this.#hasReachedEnd || hasBuiltinLimits) return true;
+    if (source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
     return this.#hasBatchWritten && target.mayHavePurges;
   }
@@ -370,7 +371,7 @@ export class Attempt implements PushAttempt {
    *
    * @param changes - The changes that were processed since the last call.
    */
-  async #advance(seq: Seq, changes: Change[], { isUrgent }: { isUrgent: boolean }): Promise<void> {
+  async #advance(seq: Seq, changes: Change[]): Promise<void> {
     const { source } = this.#direction.context;
     const { retryQueue } = this.#direction.stages;
     if (retryQueue.shouldRepeatDenied)
@@ -384,13 +385,11 @@ export class Attempt implements PushAttempt {
     }
 
     if (stableSeq === undefined) {
-      this.#checkpointer.touch({ isUrgent });
+      this.#checkpointer.touch();
     } else if (isBlocked) {
-      const onWritten = (fingerprint: string | undefined) =>
-        retryQueue.setResumePoint(stableSeq, fingerprint);
-      this.#checkpointer.touch({ isUrgent, onWritten });
+      this.#checkpointer.touch((fingerprint) => retryQueue.setResumePoint(stableSeq, fingerprint));
     } else {
-      this.#checkpointer.save(stableSeq, { isUrgent });
+      this.#checkpointer.save(stableSeq);
     }
     await this.#observer?.advanced(changes, stableSeq);
   }

@@ -76,10 +76,7 @@ export type Task =
   | { type: 'diff' }
   | { type: 'fetch' }
   | { type: 'write'; docs: Doc[]; hasMore: boolean }
-  /**
-   * `isUrgent`: a live replication has written documents, so the checkpoint should not be delayed.
-   */
-  | { type: 'finishBatch'; isUrgent: boolean };
+  | { type: 'finishBatch' };
 
 export type Effect =
   | Task
@@ -406,11 +403,7 @@ function report(
 }
 
 function finishBatch(state: MachineState, batch: BatchState): Transition {
-  const isUrgent = state.isCaughtUp && batch.fetchedCount > 0;
-  return [
-    { ...state, phase: { name: 'checkpointing', batch } },
-    [{ type: 'finishBatch', isUrgent }],
-  ];
+  return [{ ...state, phase: { name: 'checkpointing', batch } }, [{ type: 'finishBatch' }]];
 }
 
 function fallBackToBuiltin(state: MachineState): Transition {

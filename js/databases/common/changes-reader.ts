@@ -45,6 +45,8 @@ export interface FeedOptions extends FeedControls {
   startsSmall: boolean;
   /** From `createChangeFilter`. It runs right after the app's wrappers, and releases the bodies. */
   filter: (change: FeedRow) => boolean;
+  /** Is called once the live feed of `db.changes()` has rows. Until it resolves, more can join them. */
+  beforeLivePage?: () => Promise<void>;
   /** See `RowListeners`. The row has not been filtered. */
   onLateRow: (row: RawFeedRow) => void;
   stats: StatsCollector;

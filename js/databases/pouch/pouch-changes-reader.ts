@@ -156,12 +156,13 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   async #waitForChanges(): Promise<FeedPage> {
-    const { deferral, signal } = this.#options;
+    const { deferral, beforeLivePage, signal } = this.#options;
     const wasEmpty = this.#phase === 'caughtUp' && this.#since === 0;
     if (wasEmpty) await deferral?.defer(() => this.#readDeferredChanges(), signal);
     throwIfAborted(signal);
     if (this.#phase !== 'listening') this.#listen();
     while (true) {
+      if (this.#liveChanges.length > 0) await beforeLivePage?.();
       const taken = this.#liveChanges.splice(0, this.#pageRows);
       const last = taken[taken.length - 1];
       if (last) {

@@ -49,6 +49,9 @@ const PROMPT_WRITE_DELAY_MS = 200;
  */
 const PLAIN_ROUTE_GRACE_MS = 3_000;
 
+/** The due time of a write that must not be delayed any longer. */
+const FLUSHED = -Infinity;
+
 /** For each replication ID, the final writes of attempts that have ended. These never reject. */
 const finalWrites = new Map<string, Promise<void>>();
 
@@ -94,8 +97,8 @@ export interface StartingPoint {
 }
 
 interface ScheduledWrite {
-  /** A value of `performance.now()`, or `now` for a write without any delay. */
-  dueAt: number | 'now';
+  /** A value of `performance.now()`, or {@link FLUSHED}. */
+  dueAt: number;
   /** The replication is waiting for this write. */
   isAwaited: boolean;
   /** Receives the new {@link Checkpointer.fingerprint}. */
@@ -226,7 +229,7 @@ export class Checkpointer {
   async overwrite(seq: Seq): Promise<void> {
     if (!this.#isEnabled) return;
     this.#isOverwriting = true;
-    this.save(seq, { isUrgent: false });
+    this.save(seq);
     await this.flush();
     this.#isOverwriting = false;
     if (this.#isPositionSaved) return;
@@ -235,7 +238,7 @@ export class Checkpointer {
     );
   }
 
-  /** Call this at the end of the feed. From then on, a checkpoint after a transfer is urgent. */
+  /** Call this at the end of the feed. From then on, skipped changes get a prompt checkpoint. */
   markCaughtUp(): void {
     this.#hasCaughtUp = true;
     this.#options.getEchoes()?.markCaughtUp();
@@ -256,12 +259,8 @@ export class Checkpointer {
     this.#sourceStore?.addRevisions(leavesOfAll(changes.slice(-MAX_SAMPLED_REVISIONS)));
   }
 
-  /**
-   * Schedules a checkpoint at `seq`, up to which every change must be confirmed, or an echo.
-   *
-   * @param isUrgent - Write it without any delay.
-   */
-  save(seq: Seq, { isUrgent }: { isUrgent: boolean }): void {
+  /** Schedules a checkpoint at `seq`, up to which every change must be confirmed, or an echo. */
+  save(seq: Seq): void {
     if (this.#options.signal.aborted) return;
     if (seq === this.#position.last_seq && this.#isPositionSaved) return;
     this.#position = { last_seq: seq };
@@ -269,22 +268,16 @@ export class Checkpointer {
     const isPrompt = this.#hasCaughtUp || this.#options.feedGuard.isInDoubt;
     const delayMs = isPrompt ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
     const dueAt = Math.max(performance.now() + delayMs, this.#lastWriteAt + WRITE_INTERVAL_MS);
-    this.#schedule(isUrgent ? 'now' : dueAt);
+    this.#schedule(dueAt);
   }
 
   /**
    * Schedules a change of both documents that keeps `last_seq`, so that a later restore is noticed.
    */
-  touch({
-    isUrgent,
-    onWritten,
-  }: {
-    isUrgent: boolean;
-    onWritten?: ScheduledWrite['onWritten'];
-  }): void {
+  touch(onWritten?: ScheduledWrite['onWritten']): void {
     const { last_seq, writes_ahead = 0 } = this.#position;
     this.#position = { last_seq, writes_ahead: writes_ahead + 1 };
-    this.#schedule(isUrgent ? 'now' : performance.now() + WRITE_INTERVAL_MS, onWritten);
+    this.#schedule(performance.now() + WRITE_INTERVAL_MS, onWritten);
   }
 
   /**
@@ -313,7 +306,7 @@ export class Checkpointer {
    */
   async flush({ isAwaited = true } = {}): Promise<void> {
     if (this.#scheduled) {
-      this.#scheduled.dueAt = 'now';
+      this.#scheduled.dueAt = FLUSHED;
       this.#scheduled.isAwaited ||= isAwaited;
     }
     this.#rescheduled.notifyAll();
@@ -378,7 +371,7 @@ export class Checkpointer {
     const { replicationId, log } = this.#options;
     if (!this.isWriting) return;
     // Apps expect an idle replication to end at once. Its delayed checkpoint covers no transfer.
-    const isIdle = this.#hasCaughtUp && this.#scheduled?.dueAt !== 'now';
+    const isIdle = this.#hasCaughtUp && this.#scheduled?.dueAt !== FLUSHED;
     const ownWrite = this.flush().catch(log.ignoreFailureOf('Writing the final checkpoint'));
     if (!isIdle) this.#delayEndUntil(ownWrite);
     const allWrites = Promise.all([finalWrites.get(replicationId), ownWrite]).then(() => {
@@ -393,11 +386,11 @@ export class Checkpointer {
     for (const local of [source, target].filter(isLocal)) void local.pendingWrites.add(write);
   }
 
-  #schedule(dueAt: ScheduledWrite['dueAt'], onWritten?: ScheduledWrite['onWritten']): void {
+  #schedule(dueAt: number, onWritten?: ScheduledWrite['onWritten']): void {
     if (!this.#isEnabled) return;
     this.#isPositionSaved = true;
     if (this.#scheduled) {
-      this.#scheduled.dueAt = earlierOf(this.#scheduled.dueAt, dueAt);
+      this.#scheduled.dueAt = Math.min(this.#scheduled.dueAt, dueAt);
       this.#scheduled.onWritten = onWritten;
       this.#rescheduled.notifyAll();
       return;
@@ -419,7 +412,7 @@ export class Checkpointer {
 
   async #writeWhenDue(scheduled: ScheduledWrite): Promise<void> {
     const { signal } = this.#options;
-    while (scheduled.dueAt !== 'now' && scheduled.dueAt > performance.now()) {
+    while (scheduled.dueAt > performance.now()) {
       await this.#rescheduled.wait(signal, scheduled.dueAt - performance.now());
     }
     const write = this.#withLock('exclusive', () => this.#write(scheduled));
@@ -540,11 +533,4 @@ export class Checkpointer {
     }
     feedGuard.check();
   }
-}
-
-function earlierOf(
-  a: ScheduledWrite['dueAt'],
-  b: ScheduledWrite['dueAt'],
-): ScheduledWrite['dueAt'] {
-  return a === 'now' || b === 'now' ? 'now' : Math.min(a, b);
 }

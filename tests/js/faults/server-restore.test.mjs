@@ -500,7 +500,8 @@ test(
 test("retries a background checkpoint write after a proxy's 403 page", TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
-  const push = db.replicate.to(url, { live: true });
+  // No batch waits for the checkpoint after a change that is filtered out.
+  const push = db.replicate.to(url, { live: true, filter: () => false });
   await waitForEvent(push, 'paused');
   // A proxy may respond like this when a client exceeds its connection limit.
   couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.html(403) });

@@ -39,7 +39,7 @@ const COSTS = {
   'reopening with 500 new notes': { password: [5, 6, 10], token: [4, 5, 10] },
   'reopening live with 10 new notes': { password: [3, 5, 10], token: [3, 5, 10] },
   'reopening with a local edit': { password: [4, 5, 7], token: [3, 4, 7] },
-  'a live edit': { password: [1, 5, 6], token: [1, 5, 6] },
+  'a live edit': { password: [1, 3, 6], token: [1, 3, 6] },
   'a copy of 1,000 notes on a server': { password: [7, 9, 14], token: [6, 8, 14] },
 };
 
