@@ -97,7 +97,8 @@ async function findMissing(
     },
   });
   // Only some writes reveal a missing quorum, so any earlier response may have come from that node.
-  if (isPush && repair && !(await hasWriteQuorum(remoteState.remote, signal)))
+  const mayLackQuorum = isPush && repair && (await remoteState.remote.isCouchDB());
+  if (mayLackQuorum && !(await hasWriteQuorum(remoteState.remote, signal)))
     await remoteState.handleLostQuorum(0);
   if (isTruncated || (isPush && (await remoteState.lacksQuorum()))) {
     // The latest local changes were not compared, or only with a node that is cut off. Unless

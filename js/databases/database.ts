@@ -138,7 +138,7 @@ export abstract class Database {
   /** Returns the same value as PouchDB's `id()`. */
   abstract id(): Promise<string>;
 
-  /** False if that is unknown. */
+  /** False if that is unknown. It may take a request. Never rejects. */
   isCouchDB(): Promise<boolean> {
     return Promise.resolve(false);
   }
@@ -231,7 +231,7 @@ export abstract class Database {
 
   /**
    * Requests a few revisions or their descendants, without retries. The result is that of `bulkGet`,
-   * and is not validated.
+   * and is not validated. Only for CouchDB: see lost-revisions.ts.
    *
    * @param operation - What the request is for. Used in error messages.
    */

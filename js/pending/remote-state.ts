@@ -254,8 +254,9 @@ export class RemoteState {
   async #openRecordStore(): Promise<UploadRecordStore> {
     const { local, remote } = this;
     const id = await remote.id();
-    const isCouch = await remote.isCouchDB();
-    const usesPassword = serverOf(remote)?.usesPassword ?? false;
+    const server = serverOf(remote);
+    const isCouch = (await server?.identity.isCouchDB()) ?? false;
+    const usesPassword = server?.usesPassword ?? false;
     const url = canonicalUrl(remote.pouch);
     try {
       return new UploadRecordStore(

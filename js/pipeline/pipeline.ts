@@ -11,6 +11,7 @@ import {
 } from '../databases/common/changes-reader.js';
 import type {
   Downloader,
+  DownloaderOptions,
   EditFollower,
   FetchJob,
   FetchResult,
@@ -65,6 +66,7 @@ export interface PipelineOptions {
   onDocumentFailed?: DeferredTransferOptions['onDocumentFailed'];
   /** Its `login` fails with the feed. */
   feed?: FeedControls;
+  checkFeed?: DownloaderOptions['checkFeed'];
   /** Is called for each batch once its downloads, if it has any, are queued. */
   onPrefetch?: () => void;
   /** Stops all work. The pipeline holds connections and WebAssembly memory until it aborts. */
@@ -137,6 +139,7 @@ export class Pipeline {
       isTargetEmpty,
       batchSize: context.options.batch_size,
       defersFiles: options.defersFiles,
+      checkFeed: options.checkFeed,
       signal,
     });
     this.#filter = createChangeFilter(context.options, (error) =>

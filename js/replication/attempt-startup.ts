@@ -554,6 +554,7 @@ export class AttemptStartup {
         onReconnect: (interruption) => this.#onReconnect(interruption),
         login,
       },
+      checkFeed: () => this.#feedGuard.check(),
       onPrefetch: login && (() => this.#direction.hooks.letOtherDirectionStart()),
       signal: controller.signal,
     });

@@ -12,8 +12,9 @@ import { loadFreshPouchDB } from './pouchdb.mjs';
  *
  * @param {import('node:test').TestContext} t
  * @param {{ roundTripMs?: number }} [options] `roundTripMs` is added to every request.
- * @returns {Promise<{ database: any, url: string }>} A PouchDB instance that accesses the database
- *   without requests, and the database's URL.
+ * @returns {Promise<{ database: any, url: string, recreate: () => Promise<void> }>} A PouchDB
+ *   instance that accesses the database without requests, and the database's URL. `recreate` replaces
+ *   the database with an empty one, and `database` with its instance.
  */
 export async function setupPouchDBServer(t, { roundTripMs = 0 } = {}) {
   const PouchDB = loadFreshPouchDB().defaults({ adapter: 'memory', prefix: `${randomUUID()}-` });
@@ -22,16 +23,24 @@ export async function setupPouchDBServer(t, { roundTripMs = 0 } = {}) {
     setTimeout(() => app(request, response), roundTripMs);
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  const database = new PouchDB('db');
+  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
+  const url = `http://127.0.0.1:${port}/db`;
+  const send = async (method) => (await PouchDB.fetch(url, { method })).text();
+  // The server only knows the databases that were created through it.
+  await send('PUT');
+  const peer = {
+    database: new PouchDB('db'),
+    url,
+    async recreate() {
+      await send('DELETE');
+      await send('PUT');
+      peer.database = new PouchDB('db');
+    },
+  };
   t.after(async () => {
     server.close();
     server.closeAllConnections();
-    await database.destroy();
+    await peer.database.destroy();
   });
-  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
-  const url = `http://127.0.0.1:${port}/db`;
-  // The server only knows the databases that were created through it.
-  const response = await PouchDB.fetch(url, { method: 'PUT' });
-  await response.text();
-  return { database, url };
+  return peer;
 }

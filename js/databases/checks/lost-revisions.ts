@@ -3,6 +3,9 @@
 // A cluster answers `_revs_diff` from whichever replica is first (fabric_doc_missing_revs), and that
 // one may lag. A read with `latest=true` waits for all replicas (fabric_doc_open_revs). So a
 // revision only counts as lost if that read does not find it either, and purges do not explain it.
+//
+// Only CouchDB gets that read. In PouchDB, `latest` throws an uncatchable error for a revision that
+// a document lacks (pouchdb-merge), which ends the process of express-pouchdb.
 import { isBulkGetResult, matchByDocument } from '../../protocol/bulk-get-results.js';
 import { purgeCountOf } from '../../protocol/database-info.js';
 import { toDocLeaves, toRevsDiffRequest } from '../../protocol/revisions.js';
@@ -61,7 +64,7 @@ export async function confirmLoss(
 ): Promise<Loss> {
   if (missing.length === 0) return 'none';
   // The app's own `revsDiff` may encrypt IDs, and another request would reveal them.
-  const mayRead = database.isUnmodified('revsDiff');
+  const mayRead = database.isUnmodified('revsDiff') && (await database.isCouchDB());
   if (mayRead && !(await lacksOnAllReplicas(database, missing))) return 'none';
   const purgeCount = await readPurgeCount(database);
   const earlierPurgeCount = isSuspected ? database.initialPurgeCount : 0;

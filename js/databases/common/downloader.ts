@@ -19,6 +19,8 @@ export interface DownloaderOptions {
    * any server, so it is not identified, and only its response shows whether it supports multipart.
    */
   readsLatest?: boolean;
+  /** Throws if the source may have been restored since its feed has listed the revisions. */
+  checkFeed?: () => void;
   /** Stops all work. A downloader may hold WebAssembly memory until then. */
   signal: AbortSignal;
 }

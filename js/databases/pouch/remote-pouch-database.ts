@@ -140,6 +140,14 @@ export class RemotePouchDatabase extends PouchDatabase {
     return this.#fallbackId;
   }
 
+  /** PouchDB hides the response to `GET /`, but only CouchDB reports shards. */
+  override async isCouchDB(): Promise<boolean> {
+    const info = await this.optionalInfo().catch(
+      this.log.ignoreFailureOf('Identifying the server'),
+    );
+    return info?.cluster?.q !== undefined;
+  }
+
   override async info(): Promise<DatabaseInfo> {
     const info = await super.info();
     // PouchDB returns the body of an error response too.

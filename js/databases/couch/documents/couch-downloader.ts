@@ -104,7 +104,9 @@ export class CouchDownloader implements Downloader {
         // Multipart responses hold attachments as CouchDB stores them, which may be gzipped.
         allowsMultipart: (isCouchDB || readsLatest) && canGunzip(),
       },
-      send: (request) => this.#send(request, job),
+      send: async (request) => {
+        if (isCouchDB || this.#isFeedValid(job)) await this.#send(request, job);
+      },
       onItemFailure: (download, error) => download.recordFailure(error),
       stats,
       signal: this.#options.signal,
@@ -123,6 +125,20 @@ export class CouchDownloader implements Downloader {
     // The CORS preflight fits into that wait.
     if (this.#isTargetEmpty && !source.info.latest) primePreflight(source);
     return source.info.cached();
+  }
+
+  /**
+   * Ends the job if a restore may have removed its revisions, so that the feed is read again, as by
+   * PouchDB. Asking for them with `latest=true` would crash express-pouchdb (lost-revisions.ts).
+   */
+  #isFeedValid(job: Job<RevisionDownload>): boolean {
+    try {
+      this.#options.checkFeed?.();
+      return true;
+    } catch (error) {
+      job.end(error);
+      return false;
+    }
   }
 
   async #send(planned: Request, job: Job<RevisionDownload>): Promise<void> {
