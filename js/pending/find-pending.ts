@@ -33,6 +33,22 @@ export interface PendingScan {
    * The sequence of the last pending change that no push has processed yet, or 0 if there is none.
    */
   lastUnprocessedSeq: number;
+  /** Lets the next scan read only later changes. `undefined` if another tab may write before them. */
+  resumePoint: ResumePoint | undefined;
+}
+
+interface ResumePoint {
+  /** The local sequence when the scan started. */
+  seq: number;
+  /** That of the upload records at the same time. The point is only valid while they are unchanged. */
+  fingerprint: string;
+  /** The changes with their unconfirmed leaves, by document ID. */
+  pending: ReadonlyMap<string, PendingChange>;
+}
+
+interface PendingChange {
+  seq: number;
+  leaves: RevisionRef[];
 }
 
 /** Implements the public function of the same name, which index.ts documents. */
@@ -89,41 +105,44 @@ export function assertRemote(caller: string, remote: unknown): asserts remote is
   throw new TypeError(`${caller}: the second argument must be a remote database or its URL`);
 }
 
-/** @param pushOptions - The filter of the push. */
+/**
+ * @param pushOptions - The filter of the push.
+ * @param resumePoint - That of an earlier scan with the same filter.
+ */
 export async function scanPending(
   local: PouchDatabase,
   remote: DatabaseArgument,
   pushOptions: ReplicateOptions,
   signal?: AbortSignal,
+  resumePoint?: ResumePoint,
 ): Promise<PendingScan> {
   const scope = scopeOf(pushOptions);
   const recordStore = await findRecordStore(local, remote);
   // Remove obsolete missing revisions first, so that the scan finds the leaves that replaced them.
   await recordStore?.removeObsolete();
   const records = await new UploadRecordView(recordStore, scope).load();
-  const { watermark, epoch } = records;
+  const { watermark, epoch, fingerprint } = records;
+  const startSeq = await findStableSeq(local);
+  const mayResume = startSeq !== undefined && resumePoint?.fingerprint === fingerprint;
+  const since = mayResume ? resumePoint.seq : watermark;
 
-  const revsById = new Map<string, string[]>();
-  // These may have been recorded for another scope.
-  const missingLeaves: RevisionRef[] = [];
-  let lastUnprocessedSeq = 0;
+  const pending = new Map(mayResume ? resumePoint.pending : []);
+  // The filter may exclude a pending document since its latest edit.
+  if (pending.size > 0) {
+    await readAllChanges(local, { batch_size: pushOptions.batch_size }, since, (changes) => {
+      for (const { id } of changes) pending.delete(id);
+    });
+  }
   let confirmedSeq = watermark;
-  await readAllChanges(local, pushOptions, watermark, async (changes) => {
+  await readAllChanges(local, pushOptions, since, async (changes) => {
     throwIfAborted(signal);
     // A pull records revisions before it writes them, so load the records after the changes.
     await records.load();
     for (const change of changes) {
       const seq = seqNumber(change.seq);
-      const pendingLeaves = change.leaves.filter((leaf) => !records.isOnServer(leaf, seq));
-      const isUnprocessed = pendingLeaves.some((leaf) => !records.isRecordedMissing(leaf));
-      if (isUnprocessed) {
-        const revs = pendingLeaves.map(({ rev }) => rev);
-        revsById.set(change.id, revs);
-        lastUnprocessedSeq = Math.max(lastUnprocessedSeq, seq);
-      } else {
-        missingLeaves.push(...pendingLeaves);
-      }
-      if (revsById.size === 0 && missingLeaves.length === 0 && seq !== Infinity) confirmedSeq = seq;
+      const leaves = change.leaves.filter((leaf) => !records.isOnServer(leaf, seq));
+      if (leaves.length > 0) pending.set(change.id, { seq, leaves });
+      if (pending.size === 0 && seq !== Infinity) confirmedSeq = seq;
     }
   });
 
@@ -132,6 +151,19 @@ export async function scanPending(
     : (await findRecordStore(local, remote)) !== undefined;
   if (wereRecordsReplaced) return scanPending(local, remote, pushOptions, signal);
 
+  const revsById = new Map<string, string[]>();
+  // These may have been recorded for another scope.
+  const missingLeaves: RevisionRef[] = [];
+  let lastUnprocessedSeq = 0;
+  for (const [id, { seq, leaves }] of pending) {
+    if (leaves.every((leaf) => records.isRecordedMissing(leaf))) {
+      missingLeaves.push(...leaves);
+    } else {
+      const revs = leaves.map(({ rev }) => rev);
+      revsById.set(id, revs);
+      lastUnprocessedSeq = Math.max(lastUnprocessedSeq, seq);
+    }
+  }
   if (recordStore) {
     const missing = [...missingLeaves, ...records.missing];
     for (const { id, rev } of await selectUnsaved(local, recordStore, missing))
@@ -141,5 +173,12 @@ export async function scanPending(
   const shouldCompact =
     confirmedSeq - watermark >= MIN_CHANGES_TO_COMPACT && !local.hasPerTabSequences;
   if (shouldCompact) await recordStore?.compact(scope, confirmedSeq, epoch);
-  return { revsById, lastUnprocessedSeq };
+  const nextPoint = startSeq === undefined ? undefined : { seq: startSeq, fingerprint, pending };
+  return { revsById, lastUnprocessedSeq, resumePoint: nextPoint };
+}
+
+/** Returns the latest sequence, unless another tab may still write at earlier ones. */
+async function findStableSeq(local: PouchDatabase): Promise<number | undefined> {
+  const seq = await local.stableSeq(await local.updateSeq());
+  return seq === undefined ? undefined : seqNumber(seq);
 }

@@ -45,6 +45,11 @@ export class UploadRecordView {
     return this.#state.epoch;
   }
 
+  /** Changes with every change of the records. */
+  get fingerprint(): string {
+    return JSON.stringify(this.#state);
+  }
+
   /** The revisions of the scope that are recorded as missing. */
   get missing(): RevisionRef[] {
     return missingIn(this.#state, this.#scope);

@@ -1,7 +1,7 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
 import { serverOf } from '../databases/open.js';
-import { scanPending } from '../pending/find-pending.js';
+import { type PendingScan, scanPending } from '../pending/find-pending.js';
 import { onRecordsChange } from '../pending/record-events.js';
 import { RecordRepair } from '../pending/record-repair.js';
 import type { RemoteState } from '../pending/remote-state.js';
@@ -63,6 +63,7 @@ export class UploadCounter {
   readonly #controller = createAbortController();
   readonly #repair: RecordRepair;
   readonly #pending = new PendingCount();
+  #resumePoint: PendingScan['resumePoint'];
   #hasUnprocessedChanges = false;
   readonly #editsAtStart: Promise<number | undefined>;
 
@@ -312,13 +313,13 @@ export class UploadCounter {
       const startedAt = performance.now();
       if (version === this.#version) this.#pending.clearConfirmations();
       this.#pending.startScan();
-      const scan = await scanPending(local, remote.pouch, pushOptions, signal).catch(
-        local.log.ignoreFailureOf('Counting pending uploads'),
-      );
+      const scanning = scanPending(local, remote.pouch, pushOptions, signal, this.#resumePoint);
+      const scan = await scanning.catch(local.log.ignoreFailureOf('Counting pending uploads'));
       if (signal.aborted) break;
       this.#lastCountMs = performance.now() - startedAt;
       if (this.#confirmationBasis) this.#checkConfirmations();
       this.#pending.finishScan(scan);
+      this.#resumePoint = scan?.resumePoint;
       this.#hasUnprocessedChanges = !scan || scan.lastUnprocessedSeq > pushedSeq;
       if (!this.#isConfirming) this.#countedVersion = version;
       onCount();

@@ -192,3 +192,31 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     );
   });
 }
+
+for (const [name, options] of Object.entries({
+  'without a filter': {},
+  'with a filter': { filter: (doc) => !doc.isPrivate },
+})) {
+  test(`offline ${name}, an edit does not read the other pending notes again`, async (t) => {
+    const { couch, url } = await setupServer(t);
+    couch.faults.add({ when: () => true, times: Infinity, action: faults.status(502) });
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs(makeDocs(300));
+    const sync = db.sync(url, { ...LIVE, ...options }).on('status', () => {});
+    t.after(() => sync.cancel());
+    const waitForCount = (count) => waitFor(t, () => sync.fastSync.status.pendingUploads === count);
+    await waitForCount(300);
+    await sleep(STALL_TIMEOUT_MS);
+    const readFeed = t.mock.method(db, '_changes');
+
+    const { rev } = await db.put({ _id: 'draft' });
+    await waitForCount(301);
+    await db.put({ _id: 'draft', _rev: rev, isPrivate: true });
+    await db.bulkDocs([{ _id: 'second' }, { _id: 'third' }]);
+    await sleep(1_000);
+
+    assert.equal(sync.fastSync.status.pendingUploads, options.filter ? 302 : 303);
+    const starts = readFeed.mock.calls.map((call) => call.arguments[0].since);
+    assert.ok(starts.length > 0 && starts.every((since) => since >= 300), String(starts));
+  });
+}
