@@ -219,10 +219,10 @@ export class Pipeline {
   }
 
   /** Ends all backoffs, and checks the feed for changes at once. */
-  pollNow(): void {
+  pollNow(isNewNetwork: boolean): void {
     this.#options.stages.retryQueue.retryNow();
     this.#produced.notifyAll();
-    this.#reader.pollNow();
+    this.#reader.pollNow(isNewNetwork);
   }
 
   // Reading the feed

@@ -114,8 +114,8 @@ export class Attempt implements PushAttempt {
   }
 
   /** Ends all backoffs, and checks the feed for changes at once. */
-  pollNow(): void {
-    this.#pipeline.pollNow();
+  pollNow(isNewNetwork: boolean): void {
+    this.#pipeline.pollNow(isNewNetwork);
   }
 
   run(task: Task): Promise<TaskResult> {

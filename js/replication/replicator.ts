@@ -114,7 +114,7 @@ export class Replicator {
       this.#lastBackoffMs = 0;
       this.#retryRequested.notifyAll();
     } else if (phase.name === 'reading' && isCaughtUp && !(isNewNetwork && isBusy)) {
-      this.#attempt?.pollNow();
+      this.#attempt?.pollNow(isNewNetwork);
     } else if (isNewNetwork && !isStopping(this.#state)) {
       this.#direction.context.log.debug('Restarting', 'the network has changed');
       this.#dispatch({ type: 'restart' });

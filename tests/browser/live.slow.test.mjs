@@ -267,6 +267,27 @@ inEachBrowser((browser) => {
     });
   }
 
+  test(`${browser.name}: returning to the tab only replaces an unfiltered long poll`, async (t) => {
+    const tab = await openTab(t, browser);
+    async function startPull(name, options) {
+      const { couch, url } = await setupServer(t, { docs: 3 });
+      await tab.call('open', name, 'indexeddb');
+      await tab.call('startReplication', name, 'pull', url, { ...LIVE_OPTIONS, ...options });
+      const countLongPolls = () =>
+        couch.log.filter(({ method, query }) => method !== 'OPTIONS' && query.feed).length;
+      await waitUntil('a long poll', () => countLongPolls() === 1);
+      return { couch, countLongPolls };
+    }
+    const filtered = await startPull('filtered', { selector: { _id: { $gt: '' } } });
+    const unfiltered = await startPull('plugin', {});
+    const requestCount = filtered.couch.countRequests(/_changes/);
+
+    await tab.page.evaluate(() => globalThis.document.dispatchEvent(new Event('visibilitychange')));
+
+    await waitUntil('a new long poll', () => unfiltered.countLongPolls() === 2);
+    assert.equal(filtered.couch.countRequests(/_changes/), requestCount);
+  });
+
   test(
     `${browser.name}: abandons stalled connections after the online event`,
     requiresIdb(browser),

@@ -78,6 +78,10 @@ export interface ChangesReader {
    * @throws if the feed has failed, or the reader's signal aborts.
    */
   next(): Promise<FeedPage>;
-  /** Checks for changes at once, instead of waiting for a request or a backoff. */
-  pollNow(): void;
+  /**
+   * Checks for changes at once, instead of waiting for a request or a backoff.
+   *
+   * @param isNewNetwork - A request in flight is known to be dead.
+   */
+  pollNow(isNewNetwork: boolean): void;
 }

@@ -127,6 +127,7 @@ export class BacklogReader {
   async #readPage(): Promise<void> {
     const { buffer, sizer, isFiltered, onPosition } = this.#options;
     const countBefore = buffer.totalCount;
+    const startedAt = performance.now();
     const { results, lastSeq, pending } = await this.#fetch({
       ...sizer.nextPage(buffer.distinctCount),
       since: buffer.lastSeq,
@@ -138,7 +139,7 @@ export class BacklogReader {
     this.#addRows(results, seqOfLastRow);
     buffer.setPendingOnServer(pending);
     const rowCount = buffer.totalCount - countBefore;
-    sizer.grow(rowCount);
+    sizer.grow(rowCount, performance.now() - startedAt);
     if (rowCount === 0) buffer.markEnd(lastSeq);
     else if (seqOfLastRow !== undefined && pending === 0) buffer.markEnd();
     onPosition?.(buffer.lastSeq);

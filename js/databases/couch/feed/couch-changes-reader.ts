@@ -34,7 +34,7 @@ export class CouchChangesReader implements ChangesReader {
     const { source, changesOptions, since, batchSize } = options;
     const { isFiltered } = buildChangesRequest(changesOptions);
     const buffer = new ChangeBuffer(since, batchSize);
-    const sizer = new PageSizer(batchSize);
+    const sizer = new PageSizer(batchSize, isFiltered);
     const timeouts = new FeedTimeouts(source, changesOptions, isFiltered);
     const client = new FeedClient(options, timeouts);
     const pollRequested = new Notifier();
@@ -56,7 +56,7 @@ export class CouchChangesReader implements ChangesReader {
 
     const parts = { ...options, client, retrier, receiver, buffer, sizer };
     this.#backlogReader = new BacklogReader({ ...parts, isFiltered, hasCheapRows, listsAllDocs });
-    this.#liveReader = new LiveReader({ ...parts, pollRequested });
+    this.#liveReader = new LiveReader({ ...parts, isFiltered, pollRequested });
   }
 
   async next(): Promise<FeedPage> {
@@ -73,8 +73,8 @@ export class CouchChangesReader implements ChangesReader {
     }
   }
 
-  pollNow(): void {
-    this.#liveReader.pollNow();
+  pollNow(isNewNetwork: boolean): void {
+    this.#liveReader.pollNow(isNewNetwork);
   }
 
   /** On a slow link, the first rows arrive before either the estimate or the end of their page. */

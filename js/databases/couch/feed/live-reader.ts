@@ -27,6 +27,8 @@ interface LiveReaderOptions extends Pick<FeedOptions, 'onReconnect' | 'signal'> 
   receiver: RowReceiver;
   buffer: ChangeBuffer;
   sizer: PageSizer;
+  /** The server applies a filter. */
+  isFiltered: boolean;
   /** Is notified to end a delay between two requests. */
   pollRequested: Notifier;
 }
@@ -61,18 +63,22 @@ export class LiveReader {
       this.#addRows(results);
       buffer.setPendingOnServer(pending);
       const rowCount = buffer.totalCount - countBefore;
-      sizer.grow(rowCount);
+      const elapsedMs = performance.now() - startedAt;
+      sizer.grow(rowCount, elapsedMs);
       if (rowCount === 0) this.#scannedSeq = lastSeq;
-      const hasEndedEarly = performance.now() - startedAt < MIN_LONG_POLL_INTERVAL_MS;
-      if (rowCount === 0 && hasEndedEarly)
+      if (rowCount === 0 && elapsedMs < MIN_LONG_POLL_INTERVAL_MS)
         await pollRequested.wait(signal, MIN_LONG_POLL_INTERVAL_MS);
     }
   }
 
-  /** Ends the current delay, and replaces a long poll with a normal request. */
-  pollNow(): void {
-    this.#options.pollRequested.notifyAll();
-    this.#longPoll?.abort();
+  /**
+   * Ends the current delay, and replaces a long poll with a normal request. With a filter, the server
+   * would have to repeat its search, so a long poll that may still work is left to its heartbeats.
+   */
+  pollNow(isNewNetwork: boolean): void {
+    const { isFiltered, pollRequested } = this.#options;
+    pollRequested.notifyAll();
+    if (isNewNetwork || !isFiltered) this.#longPoll?.abort();
   }
 
   /** Returns `undefined` if a normal request has to follow. */
@@ -85,7 +91,7 @@ export class LiveReader {
     }
     const longPoll = new AbortController();
     this.#longPoll = longPoll;
-    const unlink = onAbort(slot.signal, () => this.pollNow());
+    const unlink = onAbort(slot.signal, () => longPoll.abort());
     try {
       // A proxy may end a long poll with a response of its own, which parses to `undefined`.
       return parseChangesResponse(await this.#send({ isLongPoll: true, signal: longPoll.signal }));

@@ -19,6 +19,6 @@ export function openFeed(source: Server, options: FeedOptions): ChangesReader {
         throw new RestartRequiredError('the method changes was replaced');
       return { ...page, changes: page.changes.filter(options.filter) };
     },
-    pollNow: () => reader.pollNow(),
+    pollNow: (isNewNetwork) => reader.pollNow(isNewNetwork),
   };
 }

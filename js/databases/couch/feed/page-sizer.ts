@@ -1,6 +1,9 @@
 // Chooses the number of rows to request from a server's changes feed. Pages grow while requests
 // succeed. `failure-rule.ts` decides when they get smaller.
-import { builtinReadSize } from '../../../core/options.js';
+//
+// A server may search for a long time to fill a filtered page, and a proxy may hold back its rows
+// until then. So those pages start at PouchDB's size, and only grow as far as the search is fast.
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';
 import type { PageParams } from '../../../protocol/changes.js';
 import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../../common/changes-reader.js';
 
@@ -12,6 +15,9 @@ const GROWTH_FACTOR = 4;
 
 /** Growth after a fallback. It is slow, because the server or a proxy may have a limit. */
 const CAUTIOUS_GROWTH_FACTOR = 1.25;
+
+/** The time that a filtered page should take. It is long enough to make up for its round trip. */
+const TARGET_FILTERED_PAGE_MS = 3_000;
 
 /**
  * CouchDB computes a sequence for only one in this many rows. In a cluster, sequences are most of
@@ -25,15 +31,19 @@ export class PageSizer {
   /** The app's `batch_size`, if it has set one. */
   readonly #batchSize: number | undefined;
   readonly #builtinRows: number;
+  readonly #isFiltered: boolean;
   #rows: number;
   #maxRows = Infinity;
   #hasFallenBack = false;
   #supportsSeqInterval = false;
 
-  constructor(batchSize: number | undefined) {
+  constructor(batchSize: number | undefined, isFiltered: boolean) {
     this.#batchSize = batchSize;
     this.#builtinRows = builtinReadSize(batchSize);
-    this.#rows = Math.max(FIRST_PAGE_ROWS, batchSize ?? 0);
+    this.#isFiltered = isFiltered;
+    this.#rows = isFiltered
+      ? (batchSize ?? BUILTIN_BATCH_SIZE)
+      : Math.max(FIRST_PAGE_ROWS, batchSize ?? 0);
   }
 
   get rows(): number {
@@ -92,11 +102,12 @@ export class PageSizer {
     return { limit: wholeIntervals + alignment, seqInterval };
   }
 
-  /** @param receivedRows - The number of rows in the page that has just arrived. */
-  grow(receivedRows: number): void {
+  /** Call this with the number of rows in each response, and the time that it has taken. */
+  grow(receivedRows: number, elapsedMs: number): void {
     // A page that was not full does not show that the current size works.
-    if (this.#hasFallenBack && receivedRows < this.rows) return;
-    const factor = this.#hasFallenBack ? CAUTIOUS_GROWTH_FACTOR : GROWTH_FACTOR;
+    if ((this.#hasFallenBack || this.#isFiltered) && receivedRows < this.rows) return;
+    let factor = this.#isFiltered ? TARGET_FILTERED_PAGE_MS / elapsedMs : GROWTH_FACTOR;
+    if (this.#hasFallenBack) factor = Math.min(factor, CAUTIOUS_GROWTH_FACTOR);
     this.#rows = Math.max(this.#rows, Math.min(MAX_PAGE_ROWS, Math.ceil(this.#rows * factor)));
   }
 

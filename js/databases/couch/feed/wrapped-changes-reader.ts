@@ -62,8 +62,8 @@ export class WrappedChangesReader implements ChangesReader {
     return { ...page, changes };
   }
 
-  pollNow(): void {
-    this.#options.reader.pollNow();
+  pollNow(isNewNetwork: boolean): void {
+    this.#options.reader.pollNow(isNewNetwork);
   }
 
   /** Presents a page as `Changes` of pouchdb-core does. The reader's signal cancels it. */
