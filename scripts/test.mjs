@@ -95,10 +95,10 @@ const SUITES = {
     await installCouchDB();
     return nodeTest(listTests('cluster'));
   },
-  // The `stress` suite covers seeds 1 to 6.
+  // The `stress` suite covers seeds 1 to 10.
   chaos: () => ({
     executable: process.execPath,
-    args: ['tests/support/chaos/cli.mjs', '--from=7', '--to=200'],
+    args: ['tests/support/chaos/cli.mjs', '--from=11', '--to=400'],
   }),
   async property() {
     const files = [...JS_FILES, ...COUCHDB_FILES].filter(hasPropertyTests);

@@ -1,36 +1,66 @@
-// Runs the first few seeds of the chaos test, which replicates in randomly generated scenarios with
-// faults. Use `npm run chaos` to run more seeds or to replay a failure.
+// Runs the first few seeds of the chaos test, which compares the plugin with the built-in replicator
+// in generated situations. Use `npm run chaos` to run more seeds or to replay a failure.
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { describeFailure, Simulator } from '../../support/chaos/index.mjs';
-import { forceRoute, generateScenario } from '../../support/chaos/scenario.mjs';
+import { forceRoute } from '../../support/chaos/scenario.mjs';
+import { generateScenario, getKinds } from '../../support/chaos/seeds.mjs';
 
-const LAST_SEED = 6;
+const LAST_SEED = 10;
 
 const simulator = new Simulator();
 after(() => simulator.close());
 
 for (let seed = 1; seed <= LAST_SEED; seed++) {
-  test(`is at least as reliable as the built-in replicator with seed ${seed}`, async () => {
-    const { violations } = await simulator.run(generateScenario(seed));
+  for (const kind of getKinds(seed)) {
+    test(`does no worse than the built-in replicator in the ${kind} of seed ${seed}`, async () => {
+      const { violations } = await simulator.run(generateScenario(seed, kind));
 
-    assert.ok(violations.length === 0, describeFailure(violations, ['--seed', String(seed)]));
-  });
+      const args = ['--seed', String(seed), '--kind', kind];
+      assert.ok(violations.length === 0, describeFailure(violations, args));
+    });
+  }
 }
+
+test('finds nothing when it compares the built-in replicator with itself', async (t) => {
+  const control = new Simulator({ control: true });
+  t.after(() => control.close());
+
+  for (let seed = 1; seed <= LAST_SEED; seed++) {
+    const { violations, trace, builtin } = await control.run(generateScenario(seed, 'situation'));
+
+    const args = ['--seed', String(seed), '--control'];
+    assert.ok(violations.length === 0, describeFailure(violations, args));
+    assert.notDeepEqual(trace, builtin.trace);
+  }
+});
+
+test('replays a situation with the same measures', async () => {
+  const scenario = generateScenario(9, 'situation');
+
+  const firstRun = await simulator.run(scenario);
+  const secondRun = await simulator.run(scenario);
+
+  assert.ok(firstRun.measures.requests > 0);
+  assert.deepEqual(secondRun.measures, firstRun.measures);
+  assert.deepEqual(secondRun.builtin.measures, firstRun.builtin.measures);
+});
 
 for (const [obstacle, seed] of Object.entries({ 'a size limit': 5, 'a decoded path': 10 })) {
   test(`the plain route skips nothing while ${obstacle} stops it`, async () => {
-    const { violations, trace } = await simulator.run(forceRoute(generateScenario(seed), 'plain'));
+    const scenario = forceRoute(generateScenario(seed, 'soak'), 'plain');
 
-    const args = ['--seed', String(seed), '--route', 'plain'];
+    const { violations, trace } = await simulator.run(scenario);
+
+    const args = ['--seed', String(seed), '--kind', 'soak', '--route', 'plain'];
     assert.ok(violations.length === 0, describeFailure(violations, args));
     assert.ok(trace.some((line) => line.includes('All obstacles are removed')));
   });
 }
 
 test('replays a scenario with the same requests at the same times', async () => {
-  const scenario = generateScenario(6);
+  const scenario = generateScenario(6, 'soak');
 
   const firstRun = await simulator.run(scenario);
   const secondRun = await simulator.run(scenario);
@@ -40,7 +70,7 @@ test('replays a scenario with the same requests at the same times', async () => 
 });
 
 test('replays a scenario with compressed uploads in the same way', async () => {
-  const scenario = generateScenario(16);
+  const scenario = generateScenario(16, 'soak');
 
   const firstRun = await simulator.run(scenario);
   const secondRun = await simulator.run(scenario);

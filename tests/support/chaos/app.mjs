@@ -16,6 +16,31 @@ const nodeFetch = createRequire(POUCHDB_PATH)('node-fetch');
 /** PouchDB listens for `destroyed` on every open database. */
 const BASELINE_LISTENER_COUNT = 1;
 
+/** The methods with which PouchDB reads and writes a local database. */
+const ADAPTER_METHODS = [
+  '_allDocs',
+  '_bulkDocs',
+  '_changes',
+  '_get',
+  '_getAttachment',
+  '_getLocal',
+  '_getRevisionTree',
+  '_info',
+  '_putLocal',
+];
+
+/**
+ * Receives what the apps of one device do.
+ *
+ * @typedef {import('node:events').EventEmitter<{
+ *   request: [url: string, response: Promise<any>, signal?: AbortSignal],
+ *   replicatedWrite: [docs: any[]],
+ *   written: [docs: any[], isReplicated: boolean],
+ *   localOperation: [],
+ * }>} AppEvents `replicatedWrite` is emitted when a replicator calls the adapter, and `written` when
+ *   any write has finished. A `localOperation` is a call of the adapter, or a row of its feed.
+ */
+
 /** @type {Map<string, Function>} */
 const compiledModules = new Map();
 
@@ -23,6 +48,8 @@ export class App {
   #config;
   #PouchDB;
   #wrapper;
+  #events;
+  #document = new EventTarget();
   #isKilled = false;
   #writesFailUntil = 0;
   #fetchFailsUntil = 0;
@@ -38,9 +65,11 @@ export class App {
    * @param {import('./wrappers.mjs').Wrapper} [params.wrapper]
    * @param {(doc: any) => void} params.onStore Called before a replicated or `_local` document is
    *   stored.
+   * @param {AppEvents} [params.events]
    * @param {(line: string) => void} params.log
    */
-  constructor(config, { databaseName, pluginPath, wrapper, onStore, log }) {
+  constructor(config, { databaseName, pluginPath, wrapper, onStore, events, log }) {
+    this.#events = events;
     this.#wrapper = wrapper;
     this.#config = config;
     const globals = config.isBrowser ? this.#createBrowserGlobals(log) : {};
@@ -48,16 +77,18 @@ export class App {
       ? loadIsolated(BROWSER_POUCHDB_PATH, globals)
       : this.#loadNodePouchDB();
     this.#PouchDB.plugin(memory);
+    const plugin = config.replicator === 'builtin' ? undefined : loadIsolated(pluginPath, globals);
+    if (plugin) {
+      const wasmOptions = config.replicator === 'withoutWasm' ? { wasm: new Uint8Array(8) } : {};
+      this.#PouchDB.plugin(plugin.with({ ...config.fastSync, ...wasmOptions }));
+    }
     /**
-     * The plugin's exports, or `undefined` if the app uses the built-in replicator.
+     * The plugin's exports, or `undefined` if the app uses the built-in replicator, as it may in an
+     * outdated browser.
      *
      * @readonly
      */
-    this.plugin = config.replicator === 'builtin' ? undefined : loadIsolated(pluginPath, globals);
-    if (this.plugin) {
-      const wasmOptions = config.replicator === 'withoutWasm' ? { wasm: new Uint8Array(8) } : {};
-      this.#PouchDB.plugin(this.plugin.with({ ...config.fastSync, ...wasmOptions }));
-    }
+    this.plugin = config.isOutdated ? undefined : plugin;
     wrapper?.wrapConstructor(this.#PouchDB);
     /** @readonly */
     this.db = new this.#PouchDB(databaseName, {
@@ -69,6 +100,7 @@ export class App {
     this.db.setMaxListeners(0);
     if (config.isBrowser) useBlobAttachments(this.db);
     this.#interceptWrites(onStore);
+    this.#reportLocalOperations();
     wrapper?.wrapLocal(this.db);
   }
 
@@ -173,6 +205,11 @@ export class App {
     };
   }
 
+  /** Simulates a user who returns to the app's tab. Only a browser notices it. */
+  showTab() {
+    this.#document.dispatchEvent(new Event('visibilitychange'));
+  }
+
   /** Simulates a crash: all later writes and requests are dropped. */
   kill() {
     this.#isKilled = true;
@@ -190,7 +227,9 @@ export class App {
       this.#requestCount += 1;
       const id = String(this.#requestCount);
       headers.set(REQUEST_ID_HEADER, id);
-      const response = await nodeFetch(url, { ...init, headers });
+      const request = nodeFetch(url, { ...init, headers });
+      this.#events?.emit('request', String(url), request, init?.signal);
+      const response = await request;
       this.#idsAwaitingBody.add(id);
       finished(response.body, { readable: false }, () => this.#idsAwaitingBody.delete(id));
       return response;
@@ -202,12 +241,21 @@ export class App {
   /** @param {(line: string) => void} log */
   #createBrowserGlobals(log) {
     const fetch = createBrowserFetch();
-    return createBrowserGlobals((input, init) => {
+    const observedFetch = (input, init) => {
       if (this.#isKilled) return new Promise(() => {});
       // PouchDB and the plugin's JavaScript pass a URL instead.
       if (input instanceof Request) log(`the engine fetches ${input.url}`);
-      return fetch(input, init);
-    });
+      const request = fetch(input, init);
+      this.#events?.emit(
+        'request',
+        String(input.url ?? input),
+        request,
+        init?.signal ?? input.signal,
+      );
+      return request;
+    };
+    const page = { document: this.#document, isOutdated: this.#config.isOutdated };
+    return createBrowserGlobals(observedFetch, page);
   }
 
   /**
@@ -217,6 +265,10 @@ export class App {
   #fetch(url, init) {
     if (Date.now() < this.#fetchFailsUntil)
       throw new Error('The access token could not be refreshed');
+    if (this.#config.fetch === 'token') {
+      init.headers.set('x-token', 'token');
+      return this.#PouchDB.fetch(url, init);
+    }
     return this.#config.fetch === 'buffering'
       ? this.#fetchBuffered(url, init)
       : this.#fetchOrThrow(url, init);
@@ -255,9 +307,10 @@ export class App {
   #interceptWrites(onStore) {
     const { db } = this;
     const { _bulkDocs: bulkDocs, _putLocal: putLocal, _removeLocal: removeLocal } = db;
-    db._bulkDocs = (request, options, callback) =>
+    db._bulkDocs = (request, options, callback) => {
+      const isReplicated = options.new_edits === false && !options.isUserEdit;
+      if (isReplicated && !this.#isKilled) this.#events?.emit('replicatedWrite', request.docs);
       this.#delayWrite(() => {
-        const isReplicated = options.new_edits === false && !options.isUserEdit;
         if (isReplicated && Date.now() < this.#writesFailUntil) {
           callback(
             Object.assign(new Error('The quota has been exceeded'), {
@@ -268,14 +321,32 @@ export class App {
           return;
         }
         if (isReplicated) request.docs.forEach(onStore);
-        bulkDocs.call(db, request, options, callback);
+        bulkDocs.call(db, request, options, (error, results) => {
+          this.#events?.emit('written', request.docs, isReplicated);
+          callback(error, results);
+        });
       });
+    };
     db._putLocal = (doc, ...rest) =>
       this.#delayWrite(() => {
         onStore(doc);
         putLocal.call(db, doc, ...rest);
       });
     db._removeLocal = (...args) => this.#delayWrite(() => removeLocal.apply(db, args));
+  }
+
+  #reportLocalOperations() {
+    const { db } = this;
+    const withReport =
+      (operation) =>
+      (...args) => {
+        this.#events?.emit('localOperation');
+        return operation.apply(db, args);
+      };
+    const { _changes: changes } = db;
+    db._changes = (options) =>
+      changes.call(db, Object.assign(options, { onChange: withReport(options.onChange) }));
+    for (const name of ADAPTER_METHODS) db[name] = withReport(db[name]);
   }
 
   /** @param {() => void} write */

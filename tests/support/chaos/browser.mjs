@@ -11,20 +11,34 @@ import { SENT_AT_HEADER } from './network.mjs';
 /** The number of HTTP/1.1 connections that browsers open to one server. */
 const MAX_CONNECTIONS = 6;
 
+const OutdatedObject = new Proxy(Object, {
+  get: (target, name) => (name === 'hasOwn' ? undefined : target[name]),
+  has: (target, name) => name !== 'hasOwn' && name in target,
+});
+
 /**
  * Returns the global variables that differ from those of Node.
  *
  * @param {typeof globalThis.fetch} fetch
+ * @param {{ document: EventTarget, isOutdated?: boolean }} page An outdated browser lacks
+ *   `Object.hasOwn`, like Safari before 15.4.
  * @returns {Record<string, unknown>}
  */
-export function createBrowserGlobals(fetch) {
+export function createBrowserGlobals(fetch, { document, isOutdated }) {
+  const window = new EventTarget();
   const overrides = {
     // Without this mark, the plugin assumes that the app has replaced the platform's `fetch`.
     fetch: Object.assign(fetch, { polyfill: true }),
     AbortController: BrowserAbortController,
     FileReader,
+    document,
+    addEventListener: window.addEventListener.bind(window),
+    removeEventListener: window.removeEventListener.bind(window),
+    // Simulated time would not wait for a message.
+    MessageChannel: undefined,
     Buffer: undefined,
     process: undefined,
+    Object: isOutdated ? OutdatedObject : Object,
   };
   const self = new Proxy(globalThis, {
     get: (target, name) => (Object.hasOwn(overrides, name) ? overrides[name] : target[name]),

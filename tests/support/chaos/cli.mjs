@@ -4,30 +4,34 @@ import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import fc from 'fast-check';
 import { describeFailure, Simulator } from './index.mjs';
-import { generateScenario, parametersFor, scenarios } from './scenario.mjs';
+import { generateScenario, getKinds, shrink } from './seeds.mjs';
 
 const USAGE = `npm run chaos -- [options]
 
-Generates a scenario (a server configuration, edits, replications and faults) from
-each seed, and checks that the plugin never does worse than PouchDB's built-in
-replicator. The same seed always produces the same run.
+Each seed draws a situation, and plays it with PouchDB's built-in replicator and
+with the plugin. It fails if the plugin does noticeably worse, or breaks an
+invariant. Some seeds also run a long soak scenario with random faults. The same
+seed always produces the same run.
 
   --from N, --to M   the first and the last seed (default: 100 seeds from 1)
   --seed N           run only this seed
   --scenario FILE    run a scenario from a JSON file instead of a seed
   --shrink           reduce each failing seed to a minimal scenario, and print it
   --trace            print every step, request and event
+  --kind NAME        run only the situation or only the soak scenario of every seed
+  --control          compare the built-in replicator with itself, which must find nothing
   --replicator NAME  withWasm, withoutWasm or builtin for every app (default: generated)
   --route NAME       planned or plain for every app; planned drops wrappers that prevent it
   --dist FOLDER      the build to test (default: dist)
   --parallel K       the number of threads (default: one per core)`;
 
 /** The number of scenarios between progress messages. */
-const PROGRESS_INTERVAL = 50;
+const PROGRESS_INTERVAL = 100;
+/** The summary names this many seeds for each kind of violation. */
+const MAX_LISTED_SEEDS = 12;
 
-/** @typedef {{ args: string[], scenario: any, seed?: number }} Case */
+/** @typedef {{ args: string[], scenario: any, seed?: number, kind?: string }} Case */
 
 function parseOptions() {
   const { values } = parseArgs({
@@ -36,6 +40,8 @@ function parseOptions() {
       to: { type: 'string' },
       seed: { type: 'string' },
       scenario: { type: 'string' },
+      kind: { type: 'string' },
+      control: { type: 'boolean' },
       replicator: { type: 'string' },
       route: { type: 'string' },
       dist: { type: 'string' },
@@ -53,6 +59,10 @@ function parseOptions() {
     throw new TypeError('--replicator must be withWasm, withoutWasm or builtin');
   if (![undefined, 'planned', 'plain'].includes(values.route))
     throw new TypeError('--route must be planned or plain');
+  if (![undefined, 'situation', 'soak'].includes(values.kind))
+    throw new TypeError('--kind must be situation or soak');
+  if (values.control && values.kind === 'soak')
+    throw new TypeError('--control only applies to situations');
   if (values.route && values.replicator)
     throw new TypeError('--route and --replicator cannot be combined');
   if (values.dist && !existsSync(join(values.dist, 'index.cjs')))
@@ -60,36 +70,48 @@ function parseOptions() {
   const from = Number(values.seed ?? values.from ?? 1);
   const to = Number(values.seed ?? values.to ?? from + 99);
   if (to < from) throw new TypeError('--to must not be less than --from');
-  return { ...values, from, to, parallel: Number(values.parallel ?? availableParallelism()) };
+  const kind = values.control ? 'situation' : values.kind;
+  return { ...values, from, to, kind, parallel: Number(values.parallel ?? availableParallelism()) };
 }
 
 /**
  * @param {ReturnType<typeof parseOptions>} options
  * @returns {Generator<Case>}
  */
-function* generateCases({ scenario, from, to }) {
+function* generateCases({ scenario, from, to, kind: onlyKind }) {
   if (scenario) {
     yield { args: ['--scenario', scenario], scenario: JSON.parse(readFileSync(scenario, 'utf8')) };
     return;
   }
-  for (let seed = from; seed <= to; seed++)
-    yield { args: ['--seed', String(seed)], scenario: generateScenario(seed), seed };
+  for (let seed = from; seed <= to; seed++) {
+    for (const kind of onlyKind ? [onlyKind] : getKinds(seed)) {
+      const args = ['--seed', String(seed), '--kind', kind];
+      yield { args, scenario: generateScenario(seed, kind), seed, kind };
+    }
+  }
 }
 
 /**
- * Returns a minimal version of a seed's scenario that still has a violation of the given kind.
- *
- * @param {Simulator} simulator
- * @param {number} seed
- * @param {string} kind
+ * @param {any} scenario
+ * @param {Awaited<ReturnType<Simulator['run']>>} result
  */
-async function shrink(simulator, seed, kind) {
-  const property = fc.asyncProperty(scenarios, async (scenario) => {
-    const { violations } = await simulator.run(scenario);
-    return violations.every((violation) => violation.kind !== kind);
-  });
-  const { counterexample } = await fc.check(property, parametersFor(seed));
-  return counterexample[0];
+function printTrace(scenario, { trace, measures, builtin }) {
+  console.log([JSON.stringify({ ...scenario, steps: undefined }), ...trace].join('\n'));
+  if (builtin) console.log(['With the built-in replicator:', ...builtin.trace].join('\n'));
+  if (!builtin?.measures || !measures) return;
+  const names = Object.keys(measures).filter((name) => typeof measures[name] === 'number');
+  for (const name of names)
+    console.log(`${name}: ${measures[name]}, built-in ${builtin.measures[name]}`);
+}
+
+/** @param {Map<string, Set<number | string>>} failuresByKind */
+function printSummary(failuresByKind) {
+  const rows = [...failuresByKind].sort(([, a], [, b]) => b.size - a.size);
+  for (const [kind, seeds] of rows) {
+    const listed = [...seeds].slice(0, MAX_LISTED_SEEDS).join(' ');
+    const rest = seeds.size > MAX_LISTED_SEEDS ? ' …' : '';
+    console.log(`${String(seeds.size).padStart(5)} ${kind}: ${listed}${rest}`);
+  }
 }
 
 /**
@@ -101,31 +123,36 @@ async function main(options) {
   const sharedArgs = ['replicator', 'route', 'dist'].flatMap((name) =>
     options[name] ? [`--${name}`, options[name]] : [],
   );
+  if (options.control) sharedArgs.push('--control');
   const totals = { passed: 0, failed: 0, sharedWithBuiltin: 0 };
-  /** @type {Map<string, number>} */
+  /** @type {Map<string, Set<number | string>>} */
   const failuresByKind = new Map();
 
   /**
    * @param {Simulator} simulator
    * @param {Case} testCase
    */
-  async function runCase(simulator, { args, scenario, seed }) {
-    const { violations, sharedWithBuiltin, trace } = await simulator.run(scenario);
-    if (options.trace)
-      console.log([JSON.stringify({ ...scenario, steps: undefined }), ...trace].join('\n'));
+  async function runCase(simulator, { args, scenario, seed, kind }) {
+    const result = await simulator.run(scenario);
+    const { violations, sharedWithBuiltin } = result;
+    if (options.trace) printTrace(scenario, result);
     if (violations.length === 0) {
       totals.passed += 1;
       if (sharedWithBuiltin.length > 0) totals.sharedWithBuiltin += 1;
       return;
     }
     totals.failed += 1;
-    for (const kind of new Set(violations.map((violation) => violation.kind)))
-      failuresByKind.set(kind, (failuresByKind.get(kind) ?? 0) + 1);
+    for (const violation of violations) {
+      const seeds = failuresByKind.get(violation.kind) ?? new Set();
+      failuresByKind.set(violation.kind, seeds.add(seed ?? options.scenario));
+    }
     console.log(`Failed: ${args[1]}\n${describeFailure(violations, [...args, ...sharedArgs])}`);
-    if (options.shrink && seed)
-      console.log(
-        `Shrunk: ${seed}\n${JSON.stringify(await shrink(simulator, seed, violations[0].kind))}`,
-      );
+    if (!options.shrink || !seed) return;
+    const minimal = await shrink(seed, kind, async (candidate) => {
+      const { violations: remaining } = await simulator.run(candidate);
+      return remaining.some((violation) => violation.kind === violations[0].kind);
+    });
+    console.log(`Shrunk: ${seed}\n${JSON.stringify(minimal)}`);
   }
 
   async function runThread() {
@@ -133,19 +160,18 @@ async function main(options) {
     for (const testCase of cases) {
       await runCase(simulator, testCase);
       const count = totals.passed + totals.failed;
-      if (count % PROGRESS_INTERVAL === 0)
-        console.log(`${count} of ${options.to - options.from + 1} done`);
+      if (count % PROGRESS_INTERVAL === 0) console.log(`At seed ${testCase.seed} of ${options.to}`);
     }
     await simulator.close();
   }
 
   await Promise.all(Array.from({ length: options.parallel }, runThread));
-  for (const [kind, count] of failuresByKind) console.log(`${kind}: ${count}`);
+  printSummary(failuresByKind);
   if (totals.sharedWithBuiltin > 0)
     console.log(
       `${totals.sharedWithBuiltin} passed only because the built-in replicator fails too`,
     );
-  console.log(`${totals.passed} passed, ${totals.failed} failed`);
+  console.log(`${totals.passed} scenarios passed, ${totals.failed} failed`);
   return totals.failed > 0 ? 1 : 0;
 }
 

@@ -1,6 +1,7 @@
 // A device: a local database, the app that currently runs on it, and that app's replications.
 
 import { randomUUID } from 'node:crypto';
+import { EventEmitter } from 'node:events';
 import { App } from './app.mjs';
 import { Oracle } from './oracle.mjs';
 import { LocalReplica } from './replicas.mjs';
@@ -28,6 +29,11 @@ export const DRAIN_MS = 60_000;
 
 /** A simulated device. Its local database persists while apps are killed and launched. */
 export class Device {
+  /**
+   * @readonly
+   * @type {import('./app.mjs').AppEvents}
+   */
+  events = new EventEmitter();
   #user;
   #context;
   #requestRules;
@@ -83,11 +89,12 @@ export class Device {
       for (const { _id } of docs) this.#checkWrapper('push', _id);
       this.#findSender(origin)?.onUpload(docs);
     });
-    const defersFiles = () => this.#app.defersFiles;
+    this.events.on('replicatedWrite', (docs) => this.#onReplicatedWrite(docs));
+    this.events.on('written', () => this.#local.feed());
     for (const databaseName of DATABASE_NAMES) {
       this.#oracles.set(
         databaseName,
-        new Oracle({ server, user, databaseName, local: this.#local, defersFiles, onViolation }),
+        new Oracle({ server, user, databaseName, local: this.#local, onViolation }),
       );
     }
   }
@@ -98,6 +105,14 @@ export class Device {
 
   get app() {
     return this.#app;
+  }
+
+  get user() {
+    return this.#user;
+  }
+
+  get local() {
+    return this.#local;
   }
 
   /** @param {string} database */
@@ -128,6 +143,7 @@ export class Device {
       pluginPath,
       wrapper: this.#wrapper,
       onStore: (doc) => this.#onStore(doc),
+      events: this.events,
       log: (line) => this.#context.log(`${this.#user}: ${line}`),
     });
   }
@@ -167,6 +183,17 @@ export class Device {
     });
     await Promise.race([arrival, sleep(timeoutMs)]);
     removeListener();
+  }
+
+  /**
+   * Passes a write on to the plugin's current replication, if nothing else can have made it.
+   *
+   * @param {any[]} docs
+   */
+  #onReplicatedWrite(docs) {
+    if (this.runsBuiltin || this.#verifiedAt === Infinity) return;
+    const running = [...this.#sessions.values()].filter(({ isRunning }) => isRunning);
+    if (running.length === 1) running[0].onDownload(docs);
   }
 
   /** @param {any} doc */
@@ -218,7 +245,7 @@ export class Device {
     });
     this.#sessions.set(database, session);
     this.#startedReplications.push({ database, scope: session.scope });
-    await session.start(this.#getUrl(database));
+    await session.start(this.#context.server.getUrl(database, this.#user, step.host));
     return session;
   }
 

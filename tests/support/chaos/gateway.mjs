@@ -5,6 +5,8 @@ import { finished } from 'node:stream/promises';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 
 const RESET_IN_BODY = 'reset in body';
+/** The wait that the fault `maintenance` asks for. */
+export const MAINTENANCE_RETRY_AFTER_MS = 30_000;
 
 /** Transient failures of single requests, by name. */
 export const REQUEST_FAULTS = {
@@ -19,6 +21,10 @@ export const REQUEST_FAULTS = {
     { error: 'too_many_requests', reason: 'slow down' },
     { 'Retry-After': '1' },
   ),
+  maintenance: faults.status(503, '<h1>Back soon</h1>', {
+    'Content-Type': 'text/html',
+    'Retry-After': String(MAINTENANCE_RETRY_AFTER_MS / 1000),
+  }),
   badGateway: faults.html(502),
   captivePortal: faults.html(200),
   resetBefore: faults.resetBeforeHandling(),

@@ -5,13 +5,16 @@ import { once } from 'node:events';
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import { forceRoute } from './scenario.mjs';
+import { compare } from './comparison.mjs';
+import { configureApps, forceRoute, isSituation } from './scenario.mjs';
 
 const DEFAULT_DIST_PATH = fileURLToPath(new URL('../../../dist', import.meta.url));
 /** The real time after which a simulation is aborted, in case it is stuck in a synchronous loop. */
 const WATCHDOG_MS = 5 * 60_000;
 /** Killed apps are not always garbage collected, so the worker is replaced after this many runs. */
-const RUNS_PER_WORKER = 100;
+const RUNS_PER_WORKER = 400;
+/** An identical run would make the control trivial, so its round trips take this much longer. */
+const CONTROL_LATENCY_FACTOR = 1.05;
 
 /** @typedef {import('./simulation.mjs').Output} Output */
 
@@ -19,6 +22,7 @@ const RUNS_PER_WORKER = 100;
 export class Simulator {
   #options;
   #route;
+  #isControl;
   /** @type {Worker | undefined} */
   #worker;
   #runCount = 0;
@@ -28,42 +32,43 @@ export class Simulator {
    * @param {string} [options.dist] The directory of the build to test.
    * @param {string} [options.replicator] Overrides the replicator of every app.
    * @param {string} [options.route] `planned` or `plain`. Overrides the route of every app.
+   * @param {boolean} [options.control] Compares the built-in replicator with itself.
    */
-  constructor({ dist = DEFAULT_DIST_PATH, replicator, route } = {}) {
+  constructor({ dist = DEFAULT_DIST_PATH, replicator, route, control = false } = {}) {
+    this.#isControl = control;
     this.#route = route;
     this.#options = { pluginPath: resolve(dist, 'index.cjs'), replicator };
   }
 
   /**
-   * Runs a scenario. Most violations always count as failures. If a violation has
-   * `dependsOnBuiltin`, the scenario is run again with only the built-in replicator. If that misses
-   * the same documents or fails in the same way, the violation is returned in `sharedWithBuiltin`
-   * instead of `violations`.
+   * Runs a scenario. A situation is also run with the built-in replicator, and each respect in which
+   * that does noticeably better is a violation.
+   *
+   * So is a soak scenario if a violation has `dependsOnBuiltin`. If the built-in replicator misses
+   * the same documents or fails in the same way, such a violation is returned in
+   * `sharedWithBuiltin` instead of `violations`.
    *
    * @param {any} original A scenario.
-   * @returns {Promise<Output & { sharedWithBuiltin: Output['violations'] }>}
+   * @returns {Promise<Output & { sharedWithBuiltin: Output['violations'], builtin?: Output }>}
    */
   async run(original) {
     const scenario = this.#route ? forceRoute(original, this.#route) : original;
-    const { violations, trace } = await this.#simulate(scenario, this.#options);
-    const comparable = violations.filter(({ dependsOnBuiltin }) => dependsOnBuiltin);
-    if (comparable.length === 0 || this.#options.replicator === 'builtin')
-      return { violations, sharedWithBuiltin: [], trace };
+    const output = await this.#simulate(
+      this.#isControl ? toControl(scenario) : scenario,
+      this.#options,
+    );
+    const comparable = output.violations.filter(({ dependsOnBuiltin }) => dependsOnBuiltin);
+    const needsBuiltin = isSituation(scenario) || comparable.length > 0;
+    if (!needsBuiltin || this.#options.replicator === 'builtin')
+      return { ...output, sharedWithBuiltin: [] };
 
-    const builtinOutput = await this.#simulate(scenario, {
-      ...this.#options,
-      replicator: 'builtin',
-    });
-    const missedByBuiltin = new Set(builtinOutput.violations.flatMap(({ ids = [] }) => ids));
-    const sharedWithBuiltin = comparable.filter(({ kind, ids }) => {
-      if (ids) return ids.every((id) => missedByBuiltin.has(id));
-      return builtinOutput.violations.some((violation) => violation.kind === kind);
-    });
-    return {
-      violations: violations.filter((violation) => !sharedWithBuiltin.includes(violation)),
-      sharedWithBuiltin,
-      trace,
-    };
+    const builtin = await this.#simulate(scenario, { ...this.#options, replicator: 'builtin' });
+    const sharedWithBuiltin = comparable.filter((violation) => isShared(violation, builtin));
+    const violations = output.violations.filter((each) => !sharedWithBuiltin.includes(each));
+    if (output.measures && builtin.measures)
+      violations.push(...compare(output.measures, builtin.measures, scenario));
+    else if (output.measures) violations.push(...builtin.violations);
+    return { ...output, violations, sharedWithBuiltin, builtin };
   }
 
   /**
@@ -90,6 +95,23 @@ export class Simulator {
     await this.#worker?.terminate();
     this.#worker = undefined;
   }
+}
+
+/** @param {any} scenario */
+function toControl({ deployment, ...rest }) {
+  const roundTripMs = deployment.roundTripMs * CONTROL_LATENCY_FACTOR;
+  const scenario = { ...rest, deployment: { ...deployment, roundTripMs } };
+  return configureApps(scenario, (config) => ({ ...config, replicator: 'builtin' }));
+}
+
+/**
+ * @param {import('./oracle.mjs').Violation} violation
+ * @param {Output} builtin
+ */
+function isShared({ kind, ids }, { violations, measures }) {
+  if (!ids) return violations.some((violation) => violation.kind === kind);
+  const missedIds = new Set(measures?.missingIds ?? violations.flatMap((each) => each.ids ?? []));
+  return ids.every((id) => missedIds.has(id));
 }
 
 /**

@@ -22,6 +22,7 @@ export class Network {
   /** @type {Set<Socket>} */
   #sockets = new Set();
   #downUntil = 0;
+  #bytes = { up: 0, down: 0 };
 
   /**
    * @param {import('node:http').Server} server
@@ -33,6 +34,11 @@ export class Network {
     const limits = { roundTripMs, bytesPerSecond: bytesPerMs * 1000 };
     this.#link = new Link(limits, { maxPieceIntervalMs: MAX_PIECE_INTERVAL_MS });
     Object.assign(Agent.prototype, { createConnection: () => this.#connect() });
+  }
+
+  /** The bytes that have crossed the link in each direction, with headers. */
+  get bytes() {
+    return { ...this.#bytes };
   }
 
   /**
@@ -58,6 +64,12 @@ export class Network {
     }
     const [server, serverEnd] = Socket.pair();
     this.#link.connect(clientEnd, serverEnd);
+    serverEnd.onWrite = (byteCount) => {
+      this.#bytes.up += byteCount;
+    };
+    clientEnd.onWrite = (byteCount) => {
+      this.#bytes.down += byteCount;
+    };
     this.#sockets.add(server);
     server.on('close', () => this.#sockets.delete(server));
     this.#server.emit('connection', server);
@@ -68,6 +80,8 @@ export class Network {
 
 /** One end of a connection without any delay. */
 class Socket extends Duplex {
+  /** @type {((byteCount: number) => void) | undefined} */
+  onWrite;
   /** @type {Socket} */
   #peer;
   /** @type {(() => void) | undefined} */
@@ -92,7 +106,10 @@ class Socket extends Duplex {
    * @param {() => void} callback
    */
   _writev(chunks, callback) {
-    const hasRoom = this.#peer.push(Buffer.concat(chunks.map(({ chunk }) => chunk)));
+    const data =
+      chunks.length === 1 ? chunks[0].chunk : Buffer.concat(chunks.map(({ chunk }) => chunk));
+    this.onWrite?.(data.length);
+    const hasRoom = this.#peer.push(data);
     if (hasRoom || this.#peer.destroyed) callback();
     else this.#peer.#resumePeer = callback;
   }

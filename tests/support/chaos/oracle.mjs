@@ -29,7 +29,6 @@ export class Oracle {
   #user;
   #databaseName;
   #local;
-  #defersFiles;
   #onViolation;
   /**
    * The keys of leaves that the built-in replicator or the `since` option may have skipped.
@@ -74,15 +73,13 @@ export class Oracle {
    * @param {string} params.user
    * @param {string} params.databaseName
    * @param {import('./replicas.mjs').LocalReplica} params.local
-   * @param {() => boolean} params.defersFiles Whether `filesLast` has an effect in the running app.
    * @param {(violation: Violation) => void} params.onViolation
    */
-  constructor({ server, user, databaseName, local, defersFiles, onViolation }) {
+  constructor({ server, user, databaseName, local, onViolation }) {
     this.#server = server;
     this.#user = user;
     this.#databaseName = databaseName;
     this.#local = local;
-    this.#defersFiles = defersFiles;
     this.#onViolation = onViolation;
   }
 
@@ -159,38 +156,40 @@ export class Oracle {
     if (!this.#server.isAccessible(this.#databaseName)) return 'error';
     if (leaf.direction === 'pull')
       return this.#server.isCorrupt(this.#databaseName, leaf.id) ? 'error' : undefined;
-    const doc = await this.#local.get(leaf);
-    if (this.#server.isTooLarge(doc)) return 'error';
-    if (await this.#losesToOversizedLeaf(leaf)) return 'error';
-    if (doc._deleted && (await this.#defersOversizedFile())) return 'error';
-    return this.#server.denies(this.#user, doc) ? 'denied' : undefined;
+    if (await this.#isTooLarge(leaf.id)) return 'error';
+    if ((await this.isDeleted(leaf.id)) && (await this.#hasOversizedUpload())) return 'error';
+    return (await this.#isDenied(leaf)) ? 'denied' : undefined;
+  }
+
+  /** @param {Leaf} leaf A local one. */
+  async #isDenied(leaf) {
+    return this.#server.denies(this.#user, await this.#local.get(leaf));
   }
 
   /**
-   * A loser must not pass such a leaf. PouchDB sends both in one request, which is refused.
+   * Returns whether the leaves of a document that the server lacks do not fit into one request.
    *
-   * @param {Leaf} leaf
+   * @param {string} id
    */
-  async #losesToOversizedLeaf({ id, rev }) {
-    if (!this.#local.hasConflict(id)) return false;
-    const docs = await this.#local.leafDocs(id);
-    const rank = docs.findIndex(({ _rev }) => _rev === rev);
-    return docs.slice(0, rank).some((doc) => this.#isOversizedUpload(doc));
+  async #isTooLarge(id) {
+    const unsent = this.#remote.findMissing(this.#local.leavesOf(id));
+    return this.#server.isTooLarge(await Promise.all(unsent.map((leaf) => this.#local.get(leaf))));
   }
 
-  /** With `filesLast`, deletions wait for such a file. PouchDB sends nothing that follows it. */
-  async #defersOversizedFile() {
-    if (!this.#defersFiles()) return false;
+  async #hasOversizedUpload() {
     for (const id of getUniqueIds(await this.findMissing({ directions: ['push'] }))) {
-      const docs = await this.#local.leafDocs(id);
-      if (docs.some(hasLargeFiles) && docs.some((doc) => this.#isOversizedUpload(doc))) return true;
+      if (await this.#isTooLarge(id)) return true;
     }
     return false;
   }
 
-  /** @param {any} doc */
-  #isOversizedUpload(doc) {
-    return this.#server.isTooLarge(doc) && !this.isOnServer({ id: doc._id, rev: doc._rev });
+  /**
+   * @param {string} id
+   * @returns {Promise<boolean>} Whether all local leaves of the document are tombstones.
+   */
+  async isDeleted(id) {
+    const [winner] = await this.#local.leafDocs(id);
+    return Boolean(winner._deleted);
   }
 
   /** @param {MissingLeaf[]} leaves */
@@ -217,7 +216,16 @@ export class Oracle {
     if (this.#skippedKeys.has(keyOf(leaf))) return true;
     if (!this.#wasRestored || !this.#server.hidesRestoreFrom(this.#user)) return false;
     // A restored server reuses sequences, so a pull can miss any leaf.
-    return leaf.direction === 'pull' || this.#replacedDatabases.some((before) => before.has(leaf));
+    return leaf.direction === 'pull' || this.#wasOnServer(leaf);
+  }
+
+  /**
+   * Returns whether the server had a leaf before a restore. The device may still rely on that.
+   *
+   * @param {Leaf} leaf
+   */
+  #wasOnServer(leaf) {
+    return this.#replacedDatabases.some((before) => before.has(leaf));
   }
 
   /**
@@ -386,7 +394,7 @@ export class Oracle {
   async checkNotPassed(mayBeDeferred, precedes) {
     const outstanding = await this.findOutstanding({ directions: ['push'], covers: precedes });
     const mayBePassed = (/** @type {Leaf} */ leaf) =>
-      this.#replacedDatabases.some((before) => before.has(leaf)) ||
+      this.#wasOnServer(leaf) ||
       this.#server.wasRefusedAlone(leaf.id) ||
       this.#server.keepsFailingToCompare(this.#user, leaf.id);
     const isDeferred = await Promise.all(outstanding.map(mayBeDeferred));
@@ -397,21 +405,60 @@ export class Oracle {
   }
 
   /**
-   * Checks that the server has the large files that precede a deletion, even if their uploads fail.
-   * A design document is never deferred, and neither is a revision that is sent with stubs.
+   * Invariant 20: checks that the server has the changes that a deletion must not pass.
    *
-   * @param {(id: string) => boolean} precedes
+   * @param {(id: string) => boolean} mustPrecede
    */
-  async checkNoFilePassed(precedes) {
-    const files = [];
-    for (const leaf of await this.findMissing({ directions: ['push'], covers: precedes })) {
-      const doc = await this.#local.get(leaf);
-      if (!hasLargeFiles(doc) || this.#server.denies(this.#user, doc)) continue;
-      const mayUseStubs = this.#remote.leafDocs(leaf.id).some(({ _attachments }) => _attachments);
-      const wasLost = this.#replacedDatabases.some((before) => before.has(leaf));
-      if (!mayUseStubs && !wasLost && !this.#mayBeSkipped(leaf)) files.push(leaf);
-    }
-    this.#reportLeaves('deletion-before-file', files);
+  async checkDeletionIsLast(mustPrecede) {
+    const missing = await this.findMissing({ directions: ['push'], covers: mustPrecede });
+    const unskipped = missing.filter((leaf) => !this.#mayBeSkipped(leaf));
+    this.#reportLeaves('passed-by-deletion', await this.#filterOwed(unskipped));
+  }
+
+  /**
+   * Invariant 19: checks that an upload has the other missing leaves of its documents, unless those
+   * were written later.
+   *
+   * @param {Leaf[]} sent The revisions of one request.
+   */
+  async checkUploadIsWhole(sent) {
+    await this.#local.feed();
+    const sentKeys = new Set(sent.map(keyOf));
+    const siblings = sent.flatMap((leaf) =>
+      this.#local
+        .leavesOf(leaf.id)
+        .filter((sibling) => !sentKeys.has(keyOf(sibling)))
+        .filter((sibling) => this.#local.existedWith(sibling, leaf)),
+    );
+    const missing = this.#remote.findMissing(siblings);
+    this.#reportLeaves('divided-upload', await this.#filterOwed(missing));
+  }
+
+  /**
+   * @param {Leaf[]} leaves Local leaves that the server lacks.
+   * @returns {Promise<Leaf[]>} Those that it neither denies nor has lost.
+   */
+  async #filterOwed(leaves) {
+    const isDenied = await Promise.all(leaves.map((leaf) => this.#isDenied(leaf)));
+    return leaves.filter((leaf, index) => !isDenied[index] && !this.#wasOnServer(leaf));
+  }
+
+  /**
+   * Invariant 19: checks that a local write has the other missing leaves of its documents.
+   *
+   * @param {Leaf[]} written The revisions of one call.
+   * @param {MissingLeaf[]} missingAtStart Every row of the feed lists these.
+   * @param {number} startedAt
+   */
+  async checkDownloadIsWhole(written, missingAtStart, startedAt) {
+    // Such a feed may not have listed all leaves.
+    if (this.#wasRestored || this.#server.hasStaleNodeSince(startedAt)) return;
+    const ids = new Set(written.map(({ id }) => id));
+    const writtenKeys = new Set(written.map(keyOf));
+    const siblings = missingAtStart.filter(
+      (leaf) => leaf.direction === 'pull' && ids.has(leaf.id) && !writtenKeys.has(keyOf(leaf)),
+    );
+    this.#reportLeaves('divided-download', await this.#filterStillMissing(siblings));
   }
 
   /**
@@ -456,34 +503,6 @@ export class Oracle {
       if (!mayWait && (await this.#findObstacle(leaf)) !== 'denied') notes.push(leaf);
     }
     await this.checkComplete(notes, startedAt, 'false-files-left');
-  }
-
-  /**
-   * Checks that a revision that was just written is not the target's winner only because the
-   * source's winner is still on its way.
-   *
-   * @param {MissingLeaf} written
-   * @param {MissingLeaf[]} siblings The leaves of its document that were missing when the
-   *   replication started, so that every row of the feed has listed them.
-   * @param {number} startedAt
-   */
-  async checkWinner(written, siblings, startedAt) {
-    const { source, target } = this.#getReplicas(written.direction);
-    await this.#local.feed();
-    const [shown] = await target.leafDocs(written.id);
-    const [expected] = await source.leafDocs(written.id);
-    if (shown?._rev !== written.rev || !expected || expected._deleted) return;
-    const winner = siblings.find(({ rev }) => rev === expected._rev && rev !== written.rev);
-    if (!winner || this.#mayBeSkipped(winner)) return;
-    // An edit on either side may have replaced one of the two.
-    const isStillLeaf = (await source.leafDocs(written.id)).some(
-      ({ _rev }) => _rev === written.rev,
-    );
-    if (!isStillLeaf || (await target.findMissing([winner])).length === 0) return;
-    // A denied revision does not wait, and a stale feed may not list it.
-    if ((await this.#findObstacle(winner)) === 'denied') return;
-    if (written.direction === 'pull' && this.#server.hasStaleNodeSince(startedAt)) return;
-    this.#reportLeaves('loser-before-winner', [written]);
   }
 
   /**

@@ -1,4 +1,4 @@
-// Invariant 17: a lasting failure is reported, and what is sent until then is bounded. The fault is
+// Invariant 17: a failure is reported in time, and what is sent until then is bounded. The fault is
 // a server that refuses some documents, while it slowly serves all others.
 
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
@@ -22,8 +22,10 @@ export const REFUSED_PREFIX = 'refused-';
 
 /** Keeps a replication busy with other documents, and is below the shortest `stallTimeout`. */
 const SLOW_TRANSFER_MS = 1200;
-/** Allows for all tries of one document, with their probes and delays, on the slowest link. */
-const REPORT_DELAY_MS = 10_000;
+/** The time within which the app must learn that its work is failing. */
+export const REPORT_DELAY_MS = 5000;
+/** Allows for the way of a refusal to the app, on the slowest link. */
+const RESPONSE_DELAY_MS = 500;
 /** Allows for splitting a batch down to one document. Downloads do that in parallel. */
 const MAX_UNREPORTED_REQUESTS = { push: 25, pull: 100 };
 /** In multiples of the largest upload. Splitting it takes two, and each further try one. */
@@ -90,6 +92,7 @@ export class RefusalChecker {
   #isRunning;
   #hasStatusError;
   #isReported = false;
+  #reportedAt = -Infinity;
   #isWaitingForReport = false;
   #refusalCount = 0;
   /** @type {number[]} */
@@ -113,7 +116,9 @@ export class RefusalChecker {
   /** @param {unknown} [error] The argument of a `paused` event. */
   onPaused(error) {
     this.#isReported = Boolean(error);
-    if (error) this.#unreportedSizes = [];
+    if (!error) return;
+    this.#reportedAt = Date.now();
+    this.#unreportedSizes = [];
   }
 
   /** @param {Refusal} refusal */
@@ -124,7 +129,7 @@ export class RefusalChecker {
     if (isOneShotPush && this.#refusalCount > MAX_ONE_SHOT_UPLOADS)
       this.#report('too-many-refused', `a one-shot push has sent ${this.#refusalCount} uploads`);
     if (!this.#isReported) this.#checkBounds(refusal);
-    if (refusal.ids.length === 1 && !this.#isWaitingForReport) await this.#expectReport(refusal);
+    if (!this.#isWaitingForReport) await this.#expectReport(refusal);
   }
 
   /** @param {Refusal} refusal */
@@ -139,17 +144,15 @@ export class RefusalChecker {
   }
 
   /** @param {Refusal} refusal */
-  async #expectReport({ direction, ids, endsAt }) {
+  async #expectReport({ direction, endsAt }) {
     const refusedAt = Date.now();
     this.#isWaitingForReport = true;
-    await sleep(REPORT_DELAY_MS);
+    await sleep(RESPONSE_DELAY_MS + REPORT_DELAY_MS);
     this.#isWaitingForReport = false;
     if (!this.#isRunning() || Date.now() >= endsAt) return;
-    // No document is blamed while other requests fail too.
-    if (this.#oracle.hasOtherFaultsSince(refusedAt)) return;
-    const subject = `${direction} ${ids[0]}`;
-    if (!this.#isReported) this.#report('failure-not-reported', `${subject}: no paused(error)`);
-    if (!this.#hasStatusError(refusedAt)) this.#report('status-omits-error', subject);
+    if (this.#reportedAt < refusedAt && !this.#isReported)
+      this.#report('failure-not-reported', `${direction}: no paused(error)`);
+    if (!this.#hasStatusError(refusedAt)) this.#report('status-omits-error', direction);
   }
 
   /**

@@ -40,12 +40,23 @@ export class LocalReplica {
   #seq = 0;
   /** @type {Map<string, FeedRow>} */
   #rowsById = new Map();
+  /**
+   * The end of the feed when each leaf was first read from it, by the leaf's key.
+   *
+   * @type {Map<string, number>}
+   */
+  #firstSeenAt = new Map();
 
   /** @param {string} name The name of a database that uses the memory adapter. */
   constructor(name) {
     this.#db = new PouchDB(name, { adapter: 'memory' });
     // Many checks read the feed at once, and each read listens for `destroyed`.
     this.#db.setMaxListeners(0);
+  }
+
+  /** The end of the feed when it was last read. */
+  get lastSeq() {
+    return this.#seq;
   }
 
   /**
@@ -60,10 +71,26 @@ export class LocalReplica {
     });
     if (lastSeq > this.#seq) {
       this.#seq = lastSeq;
-      for (const { id, seq, changes } of results)
-        this.#rowsById.set(id, { seq, leaves: changes.map(({ rev }) => ({ id, rev })) });
+      for (const { id, seq, changes } of results) {
+        const leaves = changes.map(({ rev }) => ({ id, rev }));
+        this.#rowsById.set(id, { seq, leaves });
+        for (const key of leaves.map(keyOf)) {
+          if (!this.#firstSeenAt.has(key)) this.#firstSeenAt.set(key, lastSeq);
+        }
+      }
     }
     return { rows: this.#rowsById, lastSeq: this.#seq };
+  }
+
+  /**
+   * Returns whether a leaf existed once another one was written. The feed must have been read after
+   * every write.
+   *
+   * @param {Leaf} leaf
+   * @param {Leaf} other
+   */
+  existedWith(leaf, other) {
+    return this.#firstSeenAt.get(keyOf(leaf)) <= this.#firstSeenAt.get(keyOf(other));
   }
 
   /** @returns {Promise<Leaf[]>} */
@@ -89,7 +116,7 @@ export class LocalReplica {
 
   /** @param {Leaf} leaf */
   async #has({ id, rev }) {
-    const localLeaves = this.#rowsById.get(id)?.leaves ?? [];
+    const localLeaves = this.leavesOf(id);
     if (localLeaves.some((leaf) => leaf.rev === rev)) return true;
     // `revsDiff` cannot be used, because it reports an ancestor without a stored body as missing.
     const docs = await Promise.all(localLeaves.map((leaf) => this.get(leaf)));
@@ -108,10 +135,10 @@ export class LocalReplica {
 
   /**
    * @param {string} id
-   * @returns {boolean} Whether the document had several leaves when the feed was last read.
+   * @returns {Leaf[]} The leaves that a document had when the feed was last read.
    */
-  hasConflict(id) {
-    return this.#rowsById.get(id).leaves.length > 1;
+  leavesOf(id) {
+    return this.#rowsById.get(id)?.leaves ?? [];
   }
 
   /**
@@ -120,8 +147,7 @@ export class LocalReplica {
    *   winner first.
    */
   async leafDocs(id) {
-    const leaves = this.#rowsById.get(id)?.leaves ?? [];
-    const docs = await Promise.all(leaves.map((leaf) => this.get(leaf)));
+    const docs = await Promise.all(this.leavesOf(id).map((leaf) => this.get(leaf)));
     return docs.sort(
       (a, b) =>
         Number(Boolean(a._deleted)) - Number(Boolean(b._deleted)) ||

@@ -2,7 +2,8 @@
 
 import { EventEmitter } from 'node:events';
 import { createServer } from 'node:http';
-import { FakeCouchDB, faults, StaleNode } from '../../../tools/servers/fake-couchdb/index.mjs';
+import { faults, StaleNode } from '../../../tools/servers/fake-couchdb/index.mjs';
+import { Backend } from './backend.mjs';
 import { FILTER_DESIGN_DOC } from './filters.mjs';
 import {
   ERROR_ROWS,
@@ -16,6 +17,7 @@ import {
 } from './gateway.mjs';
 import { Network, SENT_AT_HEADER } from './network.mjs';
 import { createRefusalFaults, getUploadedDocs } from './refused-documents.mjs';
+import { sleep } from './runtime.mjs';
 import { DATABASE_NAMES } from './scenario.mjs';
 
 /** The part of the password that URL encoding does not change. Leak checks search for it. */
@@ -34,6 +36,8 @@ const QUORUM_PROBE_BYTES = 60;
  * The oracle tolerates that only if the write follows the read within this time.
  */
 const CHECKPOINT_RACE_MS = 1000;
+/** The time until a server that has crashed accepts connections again. */
+const RESTART_MS = 3000;
 
 /** @typedef {import('../../../tools/servers/fake-couchdb/database.mjs').Database} Database */
 /** @typedef {import('./refused-documents.mjs').Refusal} Refusal */
@@ -69,6 +73,7 @@ export class Server {
   #refusals = new EventEmitter();
   #otherFaultsEndAt = 0;
   #staleNodeEndsAt = 0;
+  #crashCount = 0;
   #backup;
   /** @type {Set<string>} */
   #corruptIds = new Set();
@@ -101,11 +106,16 @@ export class Server {
    */
   constructor(deployment, log, onViolation) {
     this.#deployment = { ...deployment };
-    this.#couch = new FakeCouchDB({
+    const options = {
       version: deployment.version,
       q: deployment.shards,
       users: Object.fromEntries(USERS.map((name) => [name, PASSWORD])),
       limits: { maxDocumentSize: MAX_DOCUMENT_BYTES },
+    };
+    this.#couch = new Backend(options, deployment, () => {
+      log('The server has crashed');
+      this.#crashCount += 1;
+      this.interrupt(RESTART_MS);
     });
     for (const name of DATABASE_NAMES) this.#createDatabase(name);
     this.backUp();
@@ -242,10 +252,27 @@ export class Server {
   /**
    * @param {string} name The name of a database.
    * @param {string} user
+   * @param {string} [host] Every name leads to this server.
    */
-  getUrl(name, user) {
+  getUrl(name, user, host = 'couch.test') {
     const prefix = this.#deployment.redirectStatus ? REDIRECTED_PREFIX : '';
-    return `http://${user}:${PASSWORD}@couch.test${prefix}/${name}`;
+    return `http://${user}:${PASSWORD}@${host}${prefix}/${name}`;
+  }
+
+  /** What the clients have cost the server and its link so far. */
+  get costs() {
+    const { up, down } = this.#network.bytes;
+    return {
+      uploadedBytes: up,
+      downloadedBytes: down,
+      searchedChanges: this.database().searchedChangeCount,
+      serverCrashes: this.#crashCount,
+    };
+  }
+
+  /** When the first request arrived that a fault has affected, from `performance.now()`. */
+  get firstFaultAt() {
+    return this.#couch.log.find(({ fault }) => fault)?.start ?? Infinity;
   }
 
   /** Whether the gateway can make a request fail even after all transient faults have ended. */
@@ -353,29 +380,36 @@ export class Server {
   }
 
   /**
-   * Returns whether a `_bulk_docs` request with only this document may exceed a limit.
+   * Returns whether a `_bulk_docs` request with only these revisions may exceed a limit.
    *
-   * @param {any} doc A document with attachment stubs.
+   * @param {any[]} docs Revisions with attachment stubs.
    */
-  isTooLarge(doc) {
-    const jsonBytes = Buffer.byteLength(JSON.stringify(doc));
-    const base64Bytes = Object.values(doc._attachments ?? {}).reduce(
-      (sum, { length }) => sum + Math.ceil(length / 3) * 4,
-      0,
-    );
+  isTooLarge(docs) {
     const { maxBodyBytes = Infinity } = this.#deployment;
+    const jsonSizes = docs.map((doc) => Buffer.byteLength(JSON.stringify(doc)));
+    const base64Sizes = docs
+      .flatMap((doc) => Object.values(doc._attachments ?? {}))
+      .map(({ length }) => Math.ceil(length / 3) * 4);
+    const bodyBytes = [...jsonSizes, ...base64Sizes].reduce((sum, size) => sum + size, 0);
     return (
-      jsonBytes > this.#couch.limits.maxDocumentSize ||
-      jsonBytes + base64Bytes + ENVELOPE_BYTES > maxBodyBytes
+      Math.max(...jsonSizes) > this.#couch.limits.maxDocumentSize ||
+      bodyBytes + ENVELOPE_BYTES > maxBodyBytes
     );
   }
 
-  /** @param {{ fault: string, endpoint?: string, every: number, durationMs: number }} step */
-  failRequests({ fault, endpoint = '', every, durationMs }) {
+  /**
+   * @param {object} step
+   * @param {string} step.fault A key of `REQUEST_FAULTS`.
+   * @param {string} [step.endpoint]
+   * @param {number} [step.minBytes] Requests with a smaller body are not affected.
+   * @param {number} [step.every]
+   * @param {number} step.durationMs
+   */
+  failRequests({ fault, endpoint = '', minBytes = 0, every = 1, durationMs }) {
     let matchCount = 0;
     const { remove } = this.#couch.faults.add({
-      when: ({ path }) => {
-        if (!path.includes(endpoint)) return false;
+      when: ({ path, bytesIn }) => {
+        if (!path.includes(endpoint) || bytesIn < minBytes) return false;
         matchCount += 1;
         return matchCount % every === 0;
       },
@@ -383,6 +417,21 @@ export class Server {
       action: REQUEST_FAULTS[fault],
     });
     setTimeout(remove, durationMs);
+  }
+
+  /**
+   * Delays requests until the fault ends, as a gateway does while it builds an index.
+   *
+   * @param {{ endpoint?: string, durationMs: number }} step
+   */
+  holdRequests({ endpoint = '', durationMs }) {
+    const end = sleep(durationMs);
+    const { remove } = this.#couch.faults.add({
+      when: ({ path }) => path.includes(endpoint),
+      times: Infinity,
+      action: { name: 'hold', before: () => end },
+    });
+    end.then(remove);
   }
 
   /**
@@ -497,6 +546,27 @@ export class Server {
       return false;
     };
     this.#couch.faults.add({ when: observe, times: Infinity, action: faults.hang() });
+  }
+
+  /**
+   * Calls `listener` whenever the main database has stored new revisions of a user, until it is
+   * restored.
+   *
+   * @param {string} user
+   * @param {(ids: string[]) => void} listener
+   */
+  onStored(user, listener) {
+    const database = this.database();
+    const isStored = ({ _id, _rev }) => Boolean(database.docs.get(_id)?.tree.get(_rev));
+    let unstored = [];
+    this.onUpload(user, (docs) => {
+      unstored = [...unstored, ...docs.filter((doc) => !isStored(doc))];
+    });
+    database.events.on('update', () => {
+      const ids = new Set(unstored.filter(isStored).map(({ _id }) => _id));
+      unstored = unstored.filter((doc) => !isStored(doc));
+      if (ids.size > 0) listener([...ids]);
+    });
   }
 
   /** @param {number} durationMs */

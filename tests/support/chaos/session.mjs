@@ -15,8 +15,11 @@ import { TrafficChecker } from './traffic.mjs';
 /** Longer than PouchDB's longest backoff, which is ten minutes. */
 export const TIMEOUT_MS = 15 * 60_000;
 const CANCEL_TIMEOUT_MS = 5000;
+const FIRST_BACKOFF_MS = 1000;
 /** After this many failed attempts without a transient fault, a replication counts as stuck. */
 const STUCK_ATTEMPT_COUNT = 3;
+/** A replication that has ended must not emit these. */
+const PROGRESS_EVENTS = ['active', 'paused', 'change', 'denied'];
 
 /**
  * @param {any} step A step of the type `replicate`.
@@ -27,16 +30,9 @@ function createIdFilter({ options, filter }) {
   return filter && ((id) => new RegExp(filter.pattern).test(id));
 }
 
-/**
- * @param {MissingLeaf[]} leaves
- * @param {Direction} direction
- * @returns {Map<string, MissingLeaf[]>} The leaves of the documents that have several, by ID.
- */
-function findConflicts(leaves, direction) {
-  const leavesById = new Map();
-  for (const leaf of leaves.filter((each) => each.direction === direction))
-    leavesById.set(leaf.id, [...(leavesById.get(leaf.id) ?? []), leaf]);
-  return new Map([...leavesById].filter(([, siblings]) => siblings.length > 1));
+/** @param {any[]} docs */
+function toLeaves(docs) {
+  return docs.map(({ _id: id, _rev: rev }) => ({ id, rev }));
 }
 
 export class Session {
@@ -100,6 +96,15 @@ export class Session {
 
   get scope() {
     return this.#scope;
+  }
+
+  /** What `sync()` or `replicate()` has returned. */
+  get replication() {
+    return this.#replication;
+  }
+
+  get isRunning() {
+    return !this.#hasEnded && !this.#isCancelled;
   }
 
   /** The error that ended the replication, if any. */
@@ -171,19 +176,24 @@ export class Session {
     const refusals = new RefusalChecker({
       oracle: this.#oracle,
       isOneShot: this.#step.mode === 'once',
-      isRunning: () => !this.#hasEnded && !this.#isCancelled,
+      isRunning: () => this.isRunning,
       hasStatusError: (time) => this.#hasStatusError(time),
     });
     this.#refusalCheckers.set(direction, refusals);
     emitter.on('paused', (error) => refusals.onPaused(error));
 
-    const conflicts = findConflicts(this.#missingAtStart, direction);
     emitter.on('change', ({ docs }) => {
-      if (this.#app.isKilled) return;
+      // This check reads the local database through the app, which would count as its cost.
+      if (this.#app.isKilled || this.#step.isMeasured) return;
       if (direction === 'push') this.#status?.onUploaded(docs.map(({ _id }) => _id));
-      for (const { _id: id, _rev: rev } of docs.filter(({ _id }) => conflicts.has(_id)))
-        this.#oracle.checkWinner({ id, rev, direction }, conflicts.get(id), this.#startedAt);
     });
+  }
+
+  #checkSilenceAfterEnd() {
+    for (const name of PROGRESS_EVENTS)
+      this.#replication.on(name, () =>
+        this.#oracle.report({ kind: 'event-after-end', detail: name }),
+      );
   }
 
   /**
@@ -199,16 +209,20 @@ export class Session {
 
   /** @param {string} url */
   #replicate(url) {
-    const { direction, mode, backoffMs, options, filter } = this.#step;
+    const { direction, mode, backoffMs, maxBackoffMs, options, filter } = this.#step;
     const filterOptions = filter && FILTERS[filter.kind](filter.pattern, direction);
     const allOptions = {
-      ...options,
-      ...filterOptions,
       live: mode === 'live',
       retry: mode !== 'once',
+      ...options,
+      ...(filter?.isPullOnly ? { pull: filterOptions } : filterOptions),
     };
     if (backoffMs)
       allOptions.back_off_function = (/** @type {number} */ previousMs) => previousMs + backoffMs;
+    if (maxBackoffMs) {
+      allOptions.back_off_function = (/** @type {number} */ previousMs) =>
+        Math.min(previousMs * 2 || FIRST_BACKOFF_MS, maxBackoffMs);
+    }
     return this.#app.replicate(direction, url, allOptions);
   }
 
@@ -223,7 +237,16 @@ export class Session {
   async onUpload(docs) {
     if (this.#step.options.since) return;
     const ids = docs.map(({ _id }) => _id);
-    await Promise.all([this.#traffic.checkDeletions(docs), this.#traffic.checkOrder(ids)]);
+    await Promise.all([
+      this.#oracle.checkUploadIsWhole(toLeaves(docs)),
+      this.#traffic.checkDeletions(docs),
+      this.#traffic.checkOrder(ids),
+    ]);
+  }
+
+  /** @param {any[]} docs The documents in a local write of this replication. */
+  async onDownload(docs) {
+    await this.#oracle.checkDownloadIsWhole(toLeaves(docs), this.#missingAtStart, this.#startedAt);
   }
 
   /** @param {import('./refused-documents.mjs').Refusal} refusal */
@@ -258,6 +281,11 @@ export class Session {
   /** @param {any} [error] */
   async #onEnd(error) {
     this.#error = error;
+    if (this.#app.plugin && !this.#app.isKilled) {
+      this.#checkSilenceAfterEnd();
+      if (error && this.#isCancelled)
+        this.#oracle.report({ kind: 'error-after-cancel', detail: error.message });
+    }
     if (!this.#isCancelled) {
       this.#logEvent(error ? 'error' : 'complete', error);
       if (this.#app.plugin) await (error ? this.#checkError(error) : this.#checkComplete());
@@ -267,7 +295,8 @@ export class Session {
 
   /** @param {any} error */
   async #checkError(error) {
-    if (this.#step.mode === 'once' || (await this.#oracle.isUnauthorized(this.#scope))) return;
+    if (this.#step.mode === 'once' || this.#step.options.retry === false) return;
+    if (await this.#oracle.isUnauthorized(this.#scope)) return;
     if (this.#oracle.isFinalRefusal(error, this.#startedAt)) return;
     this.#oracle.report({ kind: 'gave-up', detail: `ended despite \`retry\`: ${error.message}` });
   }

@@ -1,12 +1,26 @@
 // Runs one scenario in simulated time. It replaces globals, so it must run in a dedicated thread.
 
 import { Device, DRAIN_MS } from './device.mjs';
+import { Measurement } from './measurement.mjs';
 import { runDeterministically, sleep } from './runtime.mjs';
 import { DATABASE_NAMES } from './scenario.mjs';
 import { Server } from './server.mjs';
-import { addConflict, attach, edit, importDocs } from './workload.mjs';
+import {
+  addConflict,
+  attach,
+  autosave,
+  deleteLosers,
+  download,
+  edit,
+  importDocs,
+  makeResolvedConflicts,
+  putRevisions,
+  rename,
+} from './workload.mjs';
 
 const [MAIN_DATABASE] = DATABASE_NAMES;
+/** Shorter than most round trips, so that the other device acts between two uploads. */
+const REACTION_MS = 50;
 
 /**
  * @typedef {import('./oracle.mjs').Violation} Violation
@@ -19,6 +33,7 @@ const [MAIN_DATABASE] = DATABASE_NAMES;
  * @typedef {object} Output
  * @property {Violation[]} violations
  * @property {string[]} trace The steps, requests and events, with their simulated times.
+ * @property {import('./measurement.mjs').Measures} [measures] Only for a situation.
  */
 
 /**
@@ -51,6 +66,14 @@ class Simulation {
   /** @type {Set<string>} */
   #possiblyDamagedIds = new Set();
   #output;
+  /** @type {Measurement | undefined} */
+  #measurement;
+  /**
+   * The steps that continue while later ones run.
+   *
+   * @type {Promise<void>[]}
+   */
+  #backgroundSteps = [];
 
   /**
    * @param {any} scenario
@@ -71,8 +94,8 @@ class Simulation {
       onViolation,
       log,
     };
-    this.#devices = ['device0', 'device1'].map(
-      (user, index) => new Device(user, context, scenario.wrappers?.[index]),
+    this.#devices = scenario.apps.map(
+      (_, index) => new Device(`device${index}`, context, scenario.wrappers?.[index]),
     );
   }
 
@@ -82,8 +105,12 @@ class Simulation {
     process.on('uncaughtException', onUnhandled);
     try {
       await this.#runSteps();
-      await this.#catchUpAndStop();
-      await this.#checkFinalState();
+      if (this.#measurement) {
+        await this.#finishSituation();
+      } else {
+        await this.#catchUpAndStop();
+        await this.#checkFinalState();
+      }
       await this.#shutDown();
     } finally {
       process.off('unhandledRejection', onUnhandled);
@@ -103,8 +130,10 @@ class Simulation {
       this.#faultsEndAt = Math.max(this.#faultsEndAt, Date.now() + (step.durationMs ?? 0));
       if (step.durationMs && step.type !== 'refuseDocuments')
         this.#server.recordOtherFault(step.durationMs);
+      if (step.durationMs) this.#measurement?.recordFault(step.durationMs);
       await this.#runStep(step, `step${index}`);
     }
+    await Promise.all(this.#backgroundSteps);
   }
 
   /**
@@ -123,9 +152,28 @@ class Simulation {
         return this.#write(step.writer, (db) => addConflict(db, step, tag));
       case 'import':
         return this.#write(step.writer, (db) => importDocs(db, step, tag));
+      case 'autosave':
+        return this.#backgroundSteps.push(
+          autosave((write) => this.#write(step.writer, write), step, tag),
+        );
+      case 'resolveConflicts':
+        return this.#resolveConflicts(step, tag);
+      case 'rename':
+        return device.edit((db) => rename(db, step));
+      case 'download':
+        return device.edit((db) => download(db, server.database(), step));
+      case 'showTab':
+        return device.app.showTab();
+      case 'deleteLosers':
+        return this.#deleteLosersOfUploads(device);
+      case 'measure':
+        return this.#startMeasurement(device);
       case 'replicate':
-        return device.replicate(step);
+        return this.#measurement ? this.#measurement.replicate(step) : device.replicate(step);
+      case 'catchUp':
+        return device.waitUntilCaughtUp();
       case 'cancel':
+        this.#measurement?.stopCalling();
         return device.cancel();
       case 'restart':
         return this.#launch(device, step.app);
@@ -139,6 +187,8 @@ class Simulation {
         return device.app.failFetch(step.durationMs);
       case 'failRequests':
         return server.failRequests(step);
+      case 'holdRequests':
+        return server.holdRequests(step);
       case 'breakDownloads':
         return server.breakDownloads(step);
       case 'failRows':
@@ -172,6 +222,51 @@ class Simulation {
    */
   #write(writer, write) {
     return writer === 'server' ? write(this.#server.database()) : this.#devices[writer].edit(write);
+  }
+
+  /**
+   * @param {any} step
+   * @param {string} tag
+   */
+  async #resolveConflicts(step, tag) {
+    const { replaced, resolved } = makeResolvedConflicts(step, tag);
+    await this.#write(step.writer === 'server' ? 0 : 'server', (db) => putRevisions(db, replaced));
+    await this.#write(step.writer, (db) => putRevisions(db, resolved));
+  }
+
+  /**
+   * Stands for another device that is online, and resolves each conflict that an upload shows to it.
+   *
+   * @param {Device} device
+   */
+  #deleteLosersOfUploads(device) {
+    const database = this.#server.database();
+    this.#server.onStored(device.user, (ids) => {
+      for (const id of ids) {
+        const leaves = database.leaves(id).map(({ doc }) => doc);
+        if (leaves.length > 1) setTimeout(() => deleteLosers(database, leaves), REACTION_MS);
+      }
+    });
+  }
+
+  /** @param {Device} device */
+  #startMeasurement(device) {
+    this.#measurement = new Measurement(this.#server, device);
+  }
+
+  async #finishSituation() {
+    const [device] = this.#devices;
+    const measures = await this.#measurement.finish();
+    this.#output.measures = measures;
+    if (device.app.plugin && measures.missingIds.length === 0) await device.waitUntilCaughtUp();
+    await device.cancel();
+    await sleep(DRAIN_MS);
+    if (!device.app.plugin) return;
+    device.checkListenerLeaks();
+    await device.checkPending(MAIN_DATABASE);
+    await device
+      .oracle(MAIN_DATABASE)
+      .checkContents({ possiblyDamagedIds: this.#possiblyDamagedIds });
   }
 
   /**

@@ -62,6 +62,8 @@ export class StatusChecker {
     const previous = this.#previous;
     this.#previous = status;
     if (previous.error) this.#errorEndedAt = Date.now();
+    if (status.state === 'offline' && !this.#oracle.hasOtherFaultsSince(this.#startedAt))
+      this.#oracle.report({ kind: 'false-offline', detail: status.error.message });
     if (status.filesLeft && !previous.filesLeft)
       await this.#oracle.checkOnlyFilesLeft(this.#backlog, this.#startedAt);
     if (status.state !== 'up-to-date') return;

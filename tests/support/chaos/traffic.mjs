@@ -117,41 +117,39 @@ export class TrafficChecker {
   }
 
   /**
-   * Checks that no deletion passes a file that `filesLast` has deferred.
+   * Checks that no deletion passes an earlier change.
    *
-   * @param {any[]} docs The documents of one request.
+   * @param {any[]} docs The documents of one request, which the server is about to store.
    */
   async checkDeletions(docs) {
-    if (!this.#defersFiles) return;
-    const { covers = () => true } = this.#scope;
-    const isSent = (id) => docs.some(({ _id }) => _id === id);
-    // The server is about to store the documents, and with them their ancestors.
-    const tombstones = docs
-      .filter(({ _id, _deleted }) => _deleted && !_id.startsWith('_design/'))
-      .map((doc) => ({ doc, isParentOnServer: this.#oracle.isOnServer(getParent(doc)) }));
-    for (const { doc, isParentOnServer } of tombstones) {
-      await this.recordFeedPositions();
-      const [winner] = await this.#local.leafDocs(doc._id);
-      if (winner._rev !== doc._rev) continue;
-      const { rows } = await this.#local.feed();
-      const { seq, leaves } = rows.get(doc._id);
-      // As in PouchDB, a tombstone may take the position of a parent that was still to be sent.
-      const hasOwnPosition = isParentOnServer && leaves.length === 1;
-      const reachedSeq = hasOwnPosition ? seq : this.#firstSeqs.get(doc._id);
-      const precedes = (id) => rows.get(id).seq < reachedSeq && covers(id) && !isSent(id);
-      await this.#oracle.checkNoFilePassed(precedes);
+    const tombstones = docs.filter(
+      ({ _id: id, _rev: rev, _deleted }) => _deleted && !this.#oracle.isOnServer({ id, rev }),
+    );
+    if (tombstones.length === 0) return;
+    const { rows } = await this.#local.feed();
+    const sentIds = new Set(docs.map(({ _id }) => _id));
+    const sentRevs = new Set(docs.map(({ _rev }) => _rev));
+    const isDelivered = (leaf) => sentRevs.has(leaf.rev) || this.#oracle.isOnServer(leaf);
+    let deletionSeq = 0;
+    for (const { _id: id } of tombstones) {
+      const { seq, leaves } = rows.get(id);
+      const isDeletion = leaves.every(isDelivered) && (await this.#oracle.isDeleted(id));
+      if (isDeletion) deletionSeq = Math.max(deletionSeq, seq);
     }
+    const { covers = () => true } = this.#scope;
+    await this.#oracle.checkDeletionIsLast(
+      (id) => rows.get(id).seq < deletionSeq && covers(id) && !sentIds.has(id),
+    );
   }
 
   /**
-   * The leaves of a document wait together, and a deletion waits for the files before it.
+   * A deletion goes last, and so does a document with large files if the app has `filesLast`.
    *
    * @param {import('./replicas.mjs').Leaf} leaf
    */
   async #mayBeDeferred({ id }) {
-    if (!this.#defersFiles) return false;
     const docs = await this.#local.leafDocs(id);
-    return docs.some((doc) => doc._deleted || hasLargeFiles(doc));
+    return docs[0]._deleted || (this.#defersFiles && docs.some(hasLargeFiles));
   }
 
   /**
@@ -162,9 +160,4 @@ export class TrafficChecker {
     if (this.#sentSeqs.has(seq) || this.#oracle.isInBusyShard(id)) this.#failingSeqs.add(seq);
     this.#sentSeqs.add(seq);
   }
-}
-
-/** @param {any} doc A revision with its history. */
-function getParent({ _id, _revisions: { start, ids } }) {
-  return { id: _id, rev: `${start - 1}-${ids[1]}` };
 }

@@ -2,7 +2,9 @@
 // fake server. As in a real app, a write may be denied or may conflict with a concurrent
 // replication.
 
+import { documentToJson } from '../../../tools/servers/fake-couchdb/document.mjs';
 import { makeReplicatedDoc, makeRev } from '../fixtures.mjs';
+import { sleep } from './runtime.mjs';
 import { MAX_DOCUMENT_BYTES } from './server.mjs';
 
 const LONG_HISTORY_REVISIONS = 30;
@@ -137,6 +139,101 @@ export async function importDocs(db, { count, textBytes, prefix = '', photoBytes
 }
 
 /**
+ * Saves the next version of a draft at regular intervals.
+ *
+ * @param {(write: (db: any) => Promise<void>) => Promise<void>} write Runs one write.
+ * @param {{ id: string, count: number, intervalMs: number }} step
+ * @param {string} tag
+ */
+export async function autosave(write, { id, count, intervalMs }, tag) {
+  for (let index = 0; index < count; index++) {
+    await write((db) => edit(db, { id, operation: 'update' }, `${tag}.${index}`));
+    await sleep(intervalMs);
+  }
+}
+
+/**
+ * Returns the revisions of conflicts that one side has resolved in favor of its own version. The
+ * other side still has the version that was deleted.
+ *
+ * @param {object} step
+ * @param {string} step.prefix The start of the IDs.
+ * @param {number} step.count
+ * @param {number} step.textBytes
+ * @param {number} [step.photoBytes] The size of a photo in the surviving version.
+ * @param {boolean} [step.keepsLoser] Whether the deleted version would have won.
+ * @param {string} tag
+ * @returns {{ replaced: any[], resolved: any[] }} The leaves of the other side, and of this one.
+ */
+export function makeResolvedConflicts({ prefix, count, textBytes, photoBytes, keepsLoser }, tag) {
+  const replaced = [];
+  const resolved = [];
+  for (let index = 0; index < count; index++) {
+    const id = `${prefix}${tag}-${index}`;
+    const root = [makeRev(1, id)];
+    const theirs = extendHistory(root, keepsLoser ? 3 : 1, 'theirs');
+    const body = { text: id.padEnd(textBytes, '.'), ...makePhoto(photoBytes, id) };
+    replaced.push(makeReplicatedDoc(id, theirs, { text: 'theirs' }));
+    resolved.push(
+      makeReplicatedDoc(id, extendHistory(root, 2, 'mine'), body),
+      makeReplicatedDoc(id, extendHistory(theirs, 1, 'deleted'), { _deleted: true }),
+    );
+  }
+  return { replaced, resolved };
+}
+
+/**
+ * Deletes the losers of a document's conflict, as an app does that sees one.
+ *
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
+ * @param {any[]} leaves The revisions that the app has seen, with the winner first.
+ */
+export function deleteLosers(database, leaves) {
+  const losers = leaves.slice(1).filter(({ _deleted }) => !_deleted);
+  for (const loser of losers)
+    putBranch(database, loser._id, getHistory(loser), 1, { text: 'loser', _deleted: true });
+}
+
+/**
+ * Saves a copy of a document with its files, and deletes the original.
+ *
+ * @param {any} db A PouchDB instance.
+ * @param {{ id: string, newId: string, isOneCall?: boolean }} step
+ */
+export async function rename(db, { id, newId, isOneCall }) {
+  const { _rev, ...original } = await db.get(id, { attachments: true });
+  const docs = [
+    { ...original, _id: newId },
+    { _id: id, _rev, _deleted: true },
+  ];
+  for (const call of isOneCall ? [docs] : docs.map((doc) => [doc])) await db.bulkDocs(call);
+}
+
+/**
+ * Stores documents of the server as a replicator would, like an app that fetches them on demand.
+ *
+ * @param {any} db A PouchDB instance.
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
+ * @param {{ prefix: string }} step
+ */
+export async function download(db, database, { prefix }) {
+  const stored = [...database.docs.values()].filter(({ id }) => id.startsWith(prefix));
+  const docs = stored.map(({ id, tree }) =>
+    documentToJson(id, tree.winner(), { revs: true, includeData: true }),
+  );
+  await putRevisions(db, docs);
+}
+
+/**
+ * @param {any} db
+ * @param {any[]} docs Revisions with their histories.
+ */
+export function putRevisions(db, docs) {
+  // `isUserEdit` exempts the write from `App.failWrites()`.
+  return db.bulkDocs(docs, { new_edits: false, isUserEdit: true });
+}
+
+/**
  * @param {any} db
  * @param {string} id
  */
@@ -174,11 +271,18 @@ function put(db, { _revisions, ...doc }) {
  * @param {any} body
  */
 function putBranch(db, id, ancestors, length, body) {
+  return putRevisions(db, [
+    makeReplicatedDoc(id, extendHistory(ancestors, length, body.text), body),
+  ]);
+}
+
+/**
+ * @param {string[]} ancestors Newest first.
+ * @param {number} length The number of revisions to add.
+ * @param {string} seed Determines their hashes.
+ */
+function extendHistory(ancestors, length, seed) {
   const generation = parseInt(ancestors[0] ?? '0', 10) + length;
-  const revs = Array.from({ length }, (_, index) => makeRev(generation - index, body.text));
-  // `isUserEdit` exempts the write from `App.failWrites()`.
-  return db.bulkDocs([makeReplicatedDoc(id, [...revs, ...ancestors], body)], {
-    new_edits: false,
-    isUserEdit: true,
-  });
+  const revs = Array.from({ length }, (_, index) => makeRev(generation - index, seed));
+  return [...revs, ...ancestors];
 }

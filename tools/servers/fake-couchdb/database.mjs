@@ -88,6 +88,9 @@ export class Database {
    */
   feedOrder = 'update';
 
+  /** The number of changes that feeds have read, including those that a filter has rejected. */
+  searchedChangeCount = 0;
+
   /**
    * Called and awaited before each request to this database is handled.
    *

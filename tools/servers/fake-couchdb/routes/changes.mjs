@@ -176,6 +176,7 @@ function readPage(db, options) {
 
   for (const doc of docs) {
     if (rows.length >= limit) break;
+    db.searchedChangeCount += 1;
     lastSeq[doc.shard] = doc.seq;
     unscannedByShard[doc.shard] -= 1;
     const leaves = style === 'all_docs' ? doc.tree.rankedLeaves() : [doc.tree.winner()];

@@ -1,0 +1,46 @@
+// The only respects in which the plugin may do noticeably worse than the built-in replicator. None
+// may concern data. docs/differences.md has the same table, which a test checks.
+
+import { MAINTENANCE_RETRY_AFTER_MS } from './gateway.mjs';
+
+/** The default of the `stallTimeout` option. */
+const STALL_TIMEOUT_MS = 20_000;
+
+/**
+ * @typedef {object} AcceptedDifference
+ * @property {string} difference
+ * @property {string} reason
+ * @property {string[]} respects The kinds of violations that it can excuse. See comparison.mjs.
+ * @property {(scenario: any, respect: string) => number} getAllowance Returns what is added to the
+ *   limit.
+ */
+
+/** @type {AcceptedDifference[]} */
+export const ACCEPTED_DIFFERENCES = [
+  {
+    difference: 'Work pauses for as long as responses with `Retry-After` ask',
+    reason: 'The server needs the pause. PouchDB ignores the header',
+    respects: ['first-document-later', 'last-document-later', 'resumes-later'],
+    getAllowance({ steps }, respect) {
+      const maintenance = steps.find(({ fault }) => fault === 'maintenance');
+      if (!maintenance) return 0;
+      // The time until work resumes only counts from the end of the fault.
+      const faultMs = respect === 'resumes-later' ? 0 : maintenance.durationMs;
+      return faultMs + MAINTENANCE_RETRY_AFTER_MS;
+    },
+  },
+  {
+    difference:
+      'A request that gets no response within `stallTimeout` and `timeout` is sent again, and can fail a replication without `retry`',
+    reason: 'It looks like a dead connection, on which PouchDB waits forever',
+    respects: ['fails', 'more-requests', 'uploads-more', 'searches-more'],
+    getAllowance: (scenario) => (holdsBeyondTimeout(scenario) ? Infinity : 0),
+  },
+];
+
+/** @param {any} scenario */
+function holdsBeyondTimeout({ apps: [app], steps }) {
+  const { options } = steps.findLast(({ type }) => type === 'replicate');
+  const timeoutMs = Math.max(app.fastSync.stallTimeout ?? STALL_TIMEOUT_MS, options.timeout ?? 0);
+  return steps.some(({ type, durationMs }) => type === 'holdRequests' && durationMs >= timeoutMs);
+}

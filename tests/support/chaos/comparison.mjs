@@ -1,0 +1,174 @@
+// Compares the measures of one situation with those of the built-in replicator. The margins are what
+// a user would notice. If the plugin exceeds one, fix the plugin.
+
+import { ACCEPTED_DIFFERENCES } from './accepted-differences.mjs';
+import { REPORT_DELAY_MS } from './refused-documents.mjs';
+
+/** @import { Measures } from './measurement.mjs' */
+/** @import { Violation } from './oracle.mjs' */
+
+const DELAY_MS = 5000;
+const DELAY_FACTOR = 1.1;
+const COST_FACTOR = 1.5;
+
+/** A cost may be `COST_FACTOR` times that of the built-in replicator, and this margin on top. */
+const COSTS = [
+  { kind: 'more-requests', measure: 'requests', margin: 20 },
+  { kind: 'more-failed-requests', measure: 'failedRequests', margin: 20 },
+  { kind: 'uploads-more', measure: 'uploadedBytes', margin: 50_000 },
+  { kind: 'downloads-more', measure: 'downloadedBytes', margin: 50_000 },
+  { kind: 'searches-more', measure: 'searchedChanges', margin: 1000 },
+  { kind: 'more-local-operations', measure: 'localOperations', margin: 2000 },
+];
+
+/**
+ * The highest value that a measure of the plugin may have.
+ *
+ * @typedef {{ kind: string, measure: string, limit: number }} Limit
+ */
+
+/**
+ * Returns the respects in which the plugin has done noticeably worse.
+ *
+ * @param {Measures} plugin
+ * @param {Measures} builtin
+ * @param {any} scenario
+ * @returns {Violation[]}
+ */
+export function compare(plugin, builtin, scenario) {
+  const limits = getFailureLimits(builtin, scenario);
+  // Whoever stops halfway has lower costs, and other data.
+  const haveFinished = plugin.missingIds.length === 0 && builtin.missingIds.length === 0;
+  if (haveFinished)
+    limits.push(
+      ...getTimeLimits(plugin, builtin, scenario),
+      ...getCostLimits(plugin, builtin, scenario),
+    );
+  const exceeded = limits
+    .filter(({ kind, measure, limit }) => plugin[measure] > limit + getAllowance(kind, scenario))
+    .map(({ kind, measure }) => ({
+      kind,
+      detail: `${measure} is ${plugin[measure]}, and ${builtin[measure]} with the built-in replicator`,
+    }));
+  return [...compareData(plugin, builtin), ...exceeded];
+}
+
+/**
+ * @param {Measures} plugin
+ * @param {Measures} builtin
+ * @returns {Violation[]}
+ */
+function compareData(plugin, builtin) {
+  if (builtin.missingIds.length > 0) return [];
+  const otherLeaves = [
+    ...subtract(plugin.finalData, builtin.finalData).map((key) => `also ${key}`),
+    ...subtract(builtin.finalData, plugin.finalData).map((key) => `no ${key}`),
+  ];
+  const differences = {
+    'does-not-finish': plugin.missingIds,
+    'different-data': plugin.missingIds.length === 0 ? otherLeaves : [],
+    'shows-other-state': subtract(plugin.states, builtin.states),
+  };
+  return Object.entries(differences)
+    .filter(([, items]) => items.length > 0)
+    .map(([kind, items]) => ({ kind, detail: `${items[0]} (${items.length} in total)` }));
+}
+
+/**
+ * @param {Measures} builtin
+ * @param {any} scenario
+ * @returns {Limit[]}
+ */
+function getFailureLimits(builtin, scenario) {
+  const limits = [
+    { kind: 'crashes-server', measure: 'serverCrashes', limit: builtin.serverCrashes },
+  ];
+  if (
+    builtin.failedCalls === 0 &&
+    builtin.missingIds.length === 0 &&
+    !hasEscapedFault(builtin, scenario)
+  )
+    limits.push({ kind: 'fails', measure: 'failedCalls', limit: 0 });
+  if (builtin.toldMs !== undefined) {
+    // The response that reveals the failure may be the last of several.
+    const limit = Math.max(REPORT_DELAY_MS, builtin.silentMs) + scenario.deployment.roundTripMs;
+    limits.push({ kind: 'tells-later', measure: 'silentMs', limit });
+  }
+  return limits;
+}
+
+/**
+ * @param {Measures} plugin
+ * @param {Measures} builtin
+ * @param {any} scenario
+ * @returns {Limit[]}
+ */
+function getTimeLimits(plugin, builtin, scenario) {
+  const { maxBackoffMs } = scenario.steps.findLast(({ type }) => type === 'replicate');
+  // It is chance how much of a backoff remains when a fault ends.
+  const marginMs = plugin.faultMs === undefined ? DELAY_MS : Math.max(DELAY_MS, maxBackoffMs);
+  const arrivals = [
+    { kind: 'first-document-later', measure: 'firstPushMs' },
+    { kind: 'first-document-later', measure: 'firstPullMs' },
+    { kind: 'last-document-later', measure: 'lastMs' },
+  ];
+  const isComparable = ({ measure }) =>
+    !(plugin.faultMs < plugin[measure] && hasEscapedFault(builtin, scenario, builtin[measure]));
+  return [
+    ...arrivals
+      .filter(isComparable)
+      .map((each) => ({ ...each, limit: builtin[each.measure] * DELAY_FACTOR + marginMs })),
+    ...['pushResumeMs', 'pullResumeMs'].map((measure) => ({
+      kind: 'resumes-later',
+      measure,
+      limit: builtin[measure] + marginMs,
+    })),
+  ];
+}
+
+/**
+ * @param {Measures} plugin
+ * @param {Measures} builtin
+ * @param {any} scenario
+ * @returns {Limit[]}
+ */
+function getCostLimits(plugin, builtin, scenario) {
+  if (plugin.faultMs !== undefined && hasEscapedFault(builtin, scenario)) return [];
+  return COSTS.map(({ kind, measure, margin }) => ({
+    kind,
+    measure,
+    limit: builtin[measure] * COST_FACTOR + margin,
+  }));
+}
+
+/**
+ * Returns whether a fault has begun during the sync, and has not affected a run until the given
+ * time. A few milliseconds can decide that, and such a run is no measure for one that was affected.
+ *
+ * @param {Measures} run
+ * @param {any} scenario
+ * @param {number} [untilMs]
+ */
+function hasEscapedFault({ faultMs }, { steps }, untilMs = Infinity) {
+  const measured = steps.slice(steps.findIndex(({ type }) => type === 'measure'));
+  const duringSync = measured.slice(measured.findIndex(({ type }) => type === 'replicate'));
+  return duringSync.some(({ durationMs }) => durationMs) && !(faultMs < untilMs);
+}
+
+/**
+ * @param {string} kind
+ * @param {any} scenario
+ */
+function getAllowance(kind, scenario) {
+  const differences = ACCEPTED_DIFFERENCES.filter(({ respects }) => respects.includes(kind));
+  return differences.reduce((sum, difference) => sum + difference.getAllowance(scenario, kind), 0);
+}
+
+/**
+ * @param {string[]} items
+ * @param {string[]} others
+ */
+function subtract(items, others) {
+  const excluded = new Set(others);
+  return items.filter((item) => !excluded.has(item));
+}

@@ -1,0 +1,382 @@
+// Generates situations: short scenarios on one device, in which two replicators have the same work
+// to do, so that they can be compared. Each has a past, news on both sides, and then a measured
+// sync, during which the user acts and faults occur.
+//
+// Another device is not simulated. Its changes are written directly to the server.
+
+import fc from 'fast-check';
+import { RENAMED_IDS, WATCHED_PREFIX } from './measurement.mjs';
+import { REFUSED_PREFIX } from './refused-documents.mjs';
+import { DATABASE_NAMES, optional, PHOTO_BYTES, weighted } from './scenario.mjs';
+
+/** The filters leave out the documents whose IDs start with this. */
+const FOREIGN_PREFIX = 'other-';
+/** The app downloads these itself, whether it has a filter or not. */
+const CHUNK_PREFIX = `${FOREIGN_PREFIX}chunk-`;
+/** More than any request without a photo or a batch of long notes. */
+const LARGE_BODY_BYTES = 200_000;
+const [FILE_ID, NEW_FILE_ID] = RENAMED_IDS;
+
+/**
+ * Generates steps that happen together.
+ *
+ * @param {Record<string, fc.Arbitrary<any>>} fields
+ * @param {(values: any) => any[]} toSteps A step may have `afterMs`, its time since the first one.
+ * @returns {fc.Arbitrary<any[]>}
+ */
+function episode(fields, toSteps) {
+  return fc.record(fields).map(toSteps);
+}
+
+const deployment = fc.record({
+  shards: fc.constantFrom(1, 2),
+  roundTripMs: fc.constantFrom(20, 150, 600),
+  bytesPerMs: fc.constantFrom(2000, 200),
+  isExpressPouchDB: optional(15, true),
+  filterMs: optional(50, 25),
+  buffersFeeds: optional(25, true),
+  maxBodyBytes: optional(10, 1024 * 1024, 256 * 1024),
+});
+
+const app = fc
+  .tuple(
+    fc.record({
+      replicator: weighted([2, fc.constant('withWasm')], [1, fc.constant('withoutWasm')]),
+      writeMs: fc.constantFrom(1, 5),
+      fastSync: fc.record({
+        concurrency: optional(10, 1, 6),
+        maxBufferBytes: optional(10, 4_000_000, 500_000),
+        stallTimeout: optional(10, 60_000, 10_000),
+        first: optional(10, { limit: 20 }, { doc_ids: ['note'] }),
+        filesLast: optional(35, true),
+        compressUploads: optional(15, true),
+        transparentFetch: optional(15, true),
+      }),
+    }),
+    weighted(
+      [16, fc.constant({})],
+      [16, fc.constant({ isBrowser: true })],
+      [3, fc.constant({ fetch: 'token' })],
+      [3, fc.constant({ fetch: 'token', isBrowser: true })],
+      [3, fc.constant({ fetch: 'throwing' })],
+      [1, fc.constant({ isBrowser: true, isOutdated: true })],
+    ),
+  )
+  .map(([config, platform]) => ({ ...config, ...platform }));
+
+/** The call of `sync()`, with the options that published apps set. */
+const call = fc.record({
+  direction: weighted([8, fc.constant('sync')], [1, fc.constantFrom('pull', 'push')]),
+  mode: fc.constantFrom('once', 'retry', 'live', 'live', 'live'),
+  isLiveWithoutRetry: optional(15, true),
+  observesStatus: optional(50, true),
+  // PouchDB's own backoff is random, which would decide who finishes first.
+  maxBackoffMs: fc.constantFrom(4000, 4000, 4000, 16_000),
+  batches: optional(
+    45,
+    { batch_size: 10, batches_limit: 10 },
+    { batch_size: 25, batches_limit: 25 },
+    { batch_size: 50, batches_limit: 1 },
+    { batch_size: 100 },
+    { batch_size: 500 },
+    { batch_size: 1000, batches_limit: 1 },
+  ),
+  timeout: optional(30, 600_000),
+  checkpoint: optional(10, 'target', 'source'),
+  filter: optional(
+    25,
+    { kind: 'selector' },
+    { kind: 'selector', isPullOnly: true },
+    { kind: 'server' },
+    { kind: 'function' },
+  ),
+});
+
+const past = fc.record({
+  sync: optional(70, 'withPlugin', 'withPlugin', 'withoutPlugin', 'atOtherAddress'),
+  localDocument: optional(60, 'settings', '_design/index'),
+  // What the last sync has pulled.
+  lastPull: optional(50, { count: 40, textBytes: 5000 }),
+  // A restore of the server has lost the last upload.
+  isRestored: optional(20, true),
+  isStillRunning: optional(30, true),
+});
+
+/** @param {number | 'server'} writer */
+function backlog(writer) {
+  const notes = weighted(
+    [60, fc.record({ count: fc.constantFrom(3, 3, 60), textBytes: fc.constantFrom(200, 5000) })],
+    [8, fc.constant({ count: 300, textBytes: 200 })],
+    [1, fc.constant({ count: 1200, textBytes: 10 })],
+  );
+  const photos = { count: 2, textBytes: 10, photoBytes: PHOTO_BYTES };
+  return fc
+    .tuple(weighted([1, fc.constant(undefined)], [2, notes]), optional(15, photos))
+    .map((imports) => imports.filter(Boolean).map((each) => ({ type: 'import', writer, ...each })));
+}
+
+const writer = fc.constantFrom(0, 0, 'server');
+
+const resolvedConflicts = episode(
+  {
+    writer,
+    keepsLoser: optional(50, true),
+    size: fc.constantFrom(
+      { count: 1, textBytes: 10 },
+      { count: 1, textBytes: 10, photoBytes: PHOTO_BYTES },
+      { count: 25, textBytes: 5000 },
+    ),
+  },
+  ({ size, ...rest }) => [{ type: 'resolveConflicts', prefix: WATCHED_PREFIX, ...size, ...rest }],
+);
+
+const openConflict = episode({ writer }, (fields) => [
+  {
+    type: 'addConflict',
+    id: `${WATCHED_PREFIX}trip`,
+    photoBytes: PHOTO_BYTES,
+    loser: {},
+    ...fields,
+  },
+]);
+
+const renamedFile = episode({ isOneCall: optional(50, true) }, (fields) => [
+  { type: 'rename', id: FILE_ID, newId: NEW_FILE_ID, ...fields },
+]);
+
+const downloadedChunks = fc.constant([
+  { type: 'import', writer: 'server', prefix: CHUNK_PREFIX, count: 40, textBytes: 4000 },
+  { type: 'download', prefix: CHUNK_PREFIX },
+]);
+
+const deletion = episode({ writer }, (fields) => [
+  { type: 'edit', id: 'receipt', operation: 'delete', ...fields },
+]);
+
+const newDocument = episode({ writer, photoBytes: optional(30, PHOTO_BYTES) }, (fields) => [
+  { type: 'import', count: 1, textBytes: 200, ...fields },
+]);
+
+const autosave = episode({ writer, intervalMs: fc.constantFrom(1000, 300) }, (fields) => [
+  { type: 'autosave', id: `draft-${fields.writer}`, count: 20, ...fields },
+]);
+
+/** Others write what a filter leaves out, and then the user returns to the tab a few times. */
+const tabSwitches = fc.constant([
+  { type: 'import', writer: 'server', prefix: FOREIGN_PREFIX, count: 400, textBytes: 10 },
+  ...[1, 2, 3, 4, 5].map((index) => ({ type: 'showTab', afterMs: index * 4000 })),
+]);
+
+const reopening = episode({ afterMs: fc.constantFrom(2000, 10_000) }, (fields) => [
+  { type: 'cancel' },
+  { type: 'replicate', ...fields },
+]);
+
+const durationMs = fc.constantFrom(1000, 3000, 20_000, 20_000, 90_000);
+const endpoint = optional(60, '_bulk_docs', '_revs_diff', '_changes', '_bulk_get', '_local');
+const failure = fc.constantFrom(
+  'internalError',
+  'badGateway',
+  'tooManyRequests',
+  'maintenance',
+  'resetBefore',
+);
+
+const fault = weighted(
+  [
+    8,
+    episode(
+      { fault: failure, endpoint, durationMs, hangsUp: optional(50, true) },
+      ({ hangsUp, ...fields }) => [
+        { type: 'failRequests', ...fields },
+        ...(hangsUp ? [{ type: 'outage', durationMs: 1 }] : []),
+      ],
+    ),
+  ],
+  [2, episode({ durationMs }, (fields) => [{ type: 'outage', ...fields }])],
+  [2, episode({ endpoint, durationMs }, (fields) => [{ type: 'holdRequests', ...fields }])],
+  [
+    2,
+    episode({ fault: failure, durationMs }, (fields) => [
+      { type: 'failRequests', minBytes: LARGE_BODY_BYTES, ...fields },
+    ]),
+  ],
+  [
+    1,
+    episode({ writer, durationMs }, ({ writer: author, ...fields }) => [
+      {
+        type: 'refuseDocuments',
+        direction: author === 0 ? 'push' : 'pull',
+        status: 500,
+        ...fields,
+      },
+      { type: 'import', writer: author, prefix: REFUSED_PREFIX, count: 1, textBytes: 10 },
+    ]),
+  ],
+);
+
+/** The user keeps typing while many notes wait for the network. */
+const offlineAutosave = fc.constant([
+  { type: 'outage', durationMs: 25_000 },
+  { type: 'import', writer: 0, count: 300, textBytes: 10 },
+  { type: 'autosave', writer: 0, id: 'offline-draft', count: 20, intervalMs: 1000 },
+]);
+
+/** The app cancels while a checkpoint is unanswered, and the feed fails. */
+const cancelDuringFailure = episode({ afterMs: fc.constantFrom(3000, 6000) }, ({ afterMs }) => [
+  { type: 'holdRequests', endpoint: '_local', durationMs: 8000 },
+  { type: 'import', writer: 'server', count: 1, textBytes: 10 },
+  { type: 'failRequests', fault: 'badGateway', endpoint: '_changes', durationMs: 8000 },
+  { type: 'cancel', afterMs },
+  { type: 'replicate', afterMs: 20_000 },
+]);
+
+const actionBefore = weighted(
+  [4, resolvedConflicts],
+  [3, renamedFile],
+  [2, downloadedChunks],
+  [1, openConflict],
+  [1, deletion],
+);
+
+const actionDuring = weighted(
+  [4, newDocument],
+  [3, autosave],
+  [2, resolvedConflicts],
+  [2, renamedFile],
+  [2, tabSwitches],
+  [2, reopening],
+  [1, deletion],
+);
+
+/**
+ * Generates nothing, or with the given probability an episode at one of the times.
+ *
+ * @param {number} percent
+ * @param {fc.Arbitrary<any[]>} episodes
+ * @param {number[]} times In milliseconds since the call of `sync()`, or -1 for just before it.
+ */
+function timed(percent, episodes, times) {
+  const steps = fc
+    .tuple(episodes, fc.constantFrom(...times))
+    .map(([added, atMs]) =>
+      added.map(({ afterMs = 0, ...step }) => ({ ...step, atMs: atMs + afterMs })),
+    );
+  return weighted([100 - percent, fc.constant([])], [percent, steps]);
+}
+
+const timeline = fc
+  .tuple(
+    timed(60, actionBefore, [-1]),
+    timed(50, actionDuring, [12_000, 300, 2000]),
+    timed(25, actionDuring, [15_000, 1000]),
+    timed(
+      60,
+      weighted([20, fault], [1, offlineAutosave], [1, cancelDuringFailure]),
+      [-1, -1, 200, 1500, 11_000],
+    ),
+  )
+  .map((episodes) => episodes.flat());
+
+/** @param {any} generated A value of `call`. */
+function toReplicateStep({ isLiveWithoutRetry, batches, timeout, checkpoint, filter, ...step }) {
+  const retry = step.mode === 'live' && isLiveWithoutRetry ? { retry: false } : {};
+  return {
+    type: 'replicate',
+    database: DATABASE_NAMES[0],
+    ...step,
+    options: { ...batches, timeout, checkpoint, ...retry },
+    filter: filter && {
+      kind: filter.kind,
+      pattern: `^(?!${FOREIGN_PREFIX})`,
+      isPullOnly: step.direction === 'sync' && filter.isPullOnly,
+    },
+  };
+}
+
+/**
+ * @param {any} generated A value of `past`.
+ * @param {any} config The app.
+ * @param {any} replicate The step that starts its sync.
+ */
+function toPastSteps(
+  { sync, localDocument, lastPull, isRestored, isStillRunning },
+  config,
+  replicate,
+) {
+  const save = (author, id) => ({ type: 'edit', writer: author, id, operation: 'update' });
+  /** @type {any[]} */
+  const steps = [
+    { type: 'import', writer: 'server', count: 10, textBytes: 200 },
+    save('server', 'note'),
+    save('server', 'receipt'),
+    ...(localDocument ? [save(0, localDocument)] : []),
+  ];
+  if (!sync) return steps;
+
+  const host = sync === 'atOtherAddress' ? 'old.couch.test' : undefined;
+  const syncOnce = [{ ...replicate, direction: 'sync', mode: 'once', host }, { type: 'catchUp' }];
+  if (sync === 'withoutPlugin')
+    steps.push({ type: 'restart', app: { ...config, replicator: 'builtin' } });
+  steps.push(...syncOnce);
+  if (lastPull) steps.push({ type: 'import', writer: 'server', ...lastPull }, ...syncOnce);
+  if (isRestored) steps.push({ type: 'backUp' }, save(0, 'note'), ...syncOnce, { type: 'restore' });
+  if (sync === 'withoutPlugin' || !isStillRunning) steps.push({ type: 'restart', app: config });
+  return steps;
+}
+
+/**
+ * Orders the steps of a timeline, and adds the start of the measurement and of the sync.
+ *
+ * @param {any[]} timedSteps
+ * @param {any} replicate
+ */
+function toPresentSteps(timedSteps, replicate) {
+  const firstRename = timedSteps.find(({ type }) => type === 'rename');
+  const sorted = [...timedSteps, { type: 'replicate', atMs: 0 }]
+    .filter((step) => step.type !== 'rename' || step === firstRename)
+    .sort((a, b) => a.atMs - b.atMs);
+  const steps = sorted.map(({ atMs, ...step }, index) => ({
+    ...(step.type === 'replicate' ? replicate : step),
+    delayMs: atMs - (sorted[index - 1]?.atMs ?? atMs),
+  }));
+  return [{ type: 'deleteLosers' }, { type: 'measure', delayMs: 5000 }, ...steps];
+}
+
+/** @param {any} generated */
+function toScenario({ deployment: server, app: config, ...generated }) {
+  const replicate = toReplicateStep(generated.call);
+  const file = { writer: 'server', id: FILE_ID, names: ['scan.jpg'], contentType: 'image/jpeg' };
+  const fileSteps = [
+    { type: 'attach', ...file, bytes: PHOTO_BYTES },
+    { type: 'download', prefix: FILE_ID },
+  ];
+  const steps = [
+    ...(generated.timeline.some(({ type }) => type === 'rename') ? fileSteps : []),
+    ...toPastSteps(generated.past, config, replicate),
+    ...generated.backlogs.flat(),
+    ...toPresentSteps(generated.timeline, replicate),
+  ];
+  return {
+    deployment: {
+      ...server,
+      shards: server.isExpressPouchDB ? 1 : server.shards,
+      hasServerFilter: replicate.filter?.kind === 'server',
+    },
+    apps: [config],
+    steps: steps.map((step) => ({ ...step, device: 0, delayMs: step.delayMs ?? 1 })),
+  };
+}
+
+/** @type {fc.Arbitrary<any>} */
+export const situations = fc
+  .record({
+    deployment,
+    app,
+    call,
+    past,
+    backlogs: fc.tuple(backlog('server'), backlog(0)),
+    timeline,
+  })
+  .map(toScenario)
+  .map((scenario) => JSON.parse(JSON.stringify(scenario)));
