@@ -44,8 +44,8 @@ export interface Options {
   /**
    * The time in milliseconds after which a request that receives no data is aborted and retried: at
    * least 1000. Filtered feeds, which may send nothing for minutes, get 15 times as long. Until
-   * a server first responds, requests are retried for 15 times as long, in case it is starting. The
-   * option has no effect without the engine.
+   * a server first responds, requests are retried for 15 times as long, in case it is starting. A
+   * longer `timeout` of the replication replaces it. The option has no effect without the engine.
    *
    * @defaultValue 20000
    */
@@ -202,7 +202,7 @@ export interface Status {
   pendingUploads: number | null;
   /**
    * The error in the states `offline` and `error`. In `syncing`, it is that of a document which keeps
-   * failing while others are transferred. Otherwise `null`.
+   * failing while others are transferred, or of a transfer that is tried again. Otherwise `null`.
    */
   error: StatusError | null;
 }

@@ -11,6 +11,9 @@ pub struct Failure {
     pub status: Option<u16>,
     /// The delay that the response's `Retry-After` header asks for.
     pub retry_after: Option<Duration>,
+    /// The replication's delay before any further try. It is set if this kind of work has failed for
+    /// several seconds, and the host will start another attempt if the job fails.
+    pub backoff: Option<Duration>,
     /// The app's `fetch` has thrown the error, possibly on purpose.
     pub is_from_app: bool,
     /// The size of the start of an attachment that the host has kept, so that the next request only
@@ -73,6 +76,7 @@ impl From<ErrorClass> for Failure {
             class,
             status: None,
             retry_after: None,
+            backoff: None,
             is_from_app: false,
             kept_bytes: 0,
         }

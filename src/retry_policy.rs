@@ -8,6 +8,9 @@
 //! 3. A revision that `_bulk_get` does not deliver gets a GET.
 //!
 //! No item is blamed if a probe fails in the same way.
+//!
+//! Once the failure is lasting ([`Failure::backoff`]), each step is tried once, a split or a retry
+//! waits for the replication's backoff, and an outage ends the job.
 
 use std::time::Duration;
 
@@ -60,6 +63,8 @@ pub(crate) struct FailedTry {
     pub(crate) item_count: usize,
     /// How often these items have failed, including this time.
     pub(crate) failures: u32,
+    /// The request is PouchDB's `_bulk_get`, and the server has not served any form of that yet.
+    pub(crate) is_unproven: bool,
     /// Requests have only timed out for a long time, and nothing points to a single item.
     pub(crate) is_silent: bool,
     /// Retries have not helped the items before this one.
@@ -111,6 +116,7 @@ impl FailedTry {
             None if may_be_too_slow && (can_fall_back || can_split) => Decision::Probe,
             Some(Health::Responding) if can_fall_back => Decision::FallBack,
             Some(Health::Responding) if can_split => Decision::Split,
+            Some(Health::Down) if self.is_lasting() => Decision::FailJob,
             _ if is_exhausted => Decision::FailJob,
             _ => Decision::Retry,
         }
@@ -153,7 +159,7 @@ impl FailedTry {
         // The first network error usually means a closed connection. A download is cheap to repeat.
         let is_worth_repeating = self.failure.class == ErrorClass::Network
             || (self.method.is_optimization() && !is_timeout);
-        if is_worth_repeating && self.failures == 1 {
+        if is_worth_repeating && self.failures == 1 && !self.is_lasting() {
             return Decision::Retry;
         }
         let max_tries = if self.failure.is_from_app {
@@ -164,14 +170,20 @@ impl FailedTry {
         match self.health {
             None => Decision::Probe,
             Some(Health::Responding) => self.isolate_transient_error(),
-            Some(_) if is_timeout || self.failures >= max_tries => Decision::FailJob,
+            Some(_) if is_timeout || self.is_lasting() || self.failures >= max_tries => {
+                Decision::FailJob
+            }
             Some(_) => Decision::Retry,
         }
     }
 
     /// The server responds to other requests, so the method, the size or an item is the cause.
     fn isolate_transient_error(&self) -> Decision {
-        if self.method.is_optimization() {
+        // PouchDB sends GETs if its first `_bulk_get` fails (`supportsBulkGetMap`).
+        let would_builtin_fall_back = self.is_unproven
+            && self.item_count <= BUILTIN_BATCH_SIZE
+            && self.failure.class != ErrorClass::Timeout;
+        if self.method.is_optimization() || would_builtin_fall_back {
             Decision::FallBack
         } else if self.item_count > 1 {
             Decision::Split
@@ -186,7 +198,11 @@ impl FailedTry {
     }
 
     fn has_item_tries_left(&self) -> bool {
-        self.failures < MAX_ITEM_TRIES && !self.follows_failed_item
+        self.failures < MAX_ITEM_TRIES && !self.follows_failed_item && !self.is_lasting()
+    }
+
+    fn is_lasting(&self) -> bool {
+        self.failure.backoff.is_some()
     }
 
     fn last_step(&self) -> Decision {

@@ -32,6 +32,21 @@ export function isLargeBatchSize(batchSize: number | undefined): boolean {
 /** The longest delay that `setTimeout` accepts. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
+/** A day. Multiples of a longer `timeout` would exceed {@link MAX_TIMER_MS}. */
+const MAX_APP_TIMEOUT_MS = 86_400_000;
+
+/**
+ * Returns how long a request may go without data, in milliseconds. An app sets PouchDB's `timeout`
+ * for a slow gateway, so that extends the `stallTimeout` option, and never shortens it.
+ */
+export function stallTimeoutOf(
+  options: Options,
+  appTimeouts: (number | false | undefined)[],
+): number {
+  const extensions = appTimeouts.map((timeout) => Math.min(timeout || 0, MAX_APP_TIMEOUT_MS));
+  return Math.max(options.stallTimeout ?? DEFAULT_STALL_TIMEOUT_MS, ...extensions);
+}
+
 interface OptionRule {
   isValid: (value: unknown) => boolean;
   /** Completes the sentence "The option must be ...". */

@@ -3,7 +3,7 @@
 // chooses between them. The defaults here are for a database without the ability in question.
 import type { Log } from '../core/log.js';
 import type { LackingFiles } from '../core/progress.js';
-import type { OutageDetector } from '../http/outage-detector.js';
+import type { Liveness } from '../http/liveness.js';
 import type { RetryOptions } from '../http/retry.js';
 import { findUnreadableAttachments } from '../pouchdb-internals/adapters/attachment-storage.js';
 import type { MethodName } from '../pouchdb-internals/builtin-code.js';
@@ -43,7 +43,10 @@ import type {
 } from './common/downloader.js';
 import type { TransferSettings, WriteFunction, WriteRequest } from './common/transfer.js';
 
-export type CheckpointRetryOptions = Omit<RetryOptions, 'log' | 'outages'>;
+export type CheckpointRetryOptions = Pick<
+  RetryOptions,
+  'kind' | 'signal' | 'competesWithUploads' | 'onFailure'
+>;
 
 export interface DownloadContext extends Omit<TransferSettings, 'options'> {
   /** The database that the documents are for. Attachments that it has are not downloaded. */
@@ -81,8 +84,8 @@ export abstract class Database {
 
   // The connection
 
-  /** Observes the plugin's own requests. `undefined` if it sends none. */
-  get outages(): OutageDetector | undefined {
+  /** `undefined` for a local database. */
+  get liveness(): Liveness | undefined {
     return undefined;
   }
 
@@ -98,7 +101,7 @@ export abstract class Database {
 
   /** The number of failed requests, during any of which the server may have been restored. */
   get failureCount(): number {
-    return this.outages?.failureCount ?? 0;
+    return this.liveness?.failureCount ?? 0;
   }
 
   /** Why the planned route has to be left, if it has to. Once it is set, it stays set. */
@@ -127,11 +130,6 @@ export abstract class Database {
 
   /** Rewrites an error of the plugin's own requests in place, before the app sees it. */
   async explainError(_error: unknown): Promise<void> {}
-
-  /** Settles like `download`, unless the database is found to be down before the signal aborts. */
-  rejectOnOutage<T>(download: Promise<T>, _signal: AbortSignal): Promise<T> {
-    return download;
-  }
 
   // Information
 

@@ -4,8 +4,17 @@ import type { Log } from '../core/log.js';
 /** Returns the next delay in milliseconds, given the previous one, or 0 after a success. */
 export type Backoff = (previousDelayMs: number) => number;
 
-/** The upper bound of the first delay, as in PouchDB. */
-const MAX_FIRST_DELAY_MS = 2_000;
+/** The average first delay, as in PouchDB. */
+const FIRST_DELAY_MS = 1_000;
+
+/** A shorter delay only grows by a step, so work resumes this soon after a brief outage. */
+const MAX_STEPPED_DELAY_MS = 5_000;
+
+/** The average step. The delays up to {@link MAX_STEPPED_DELAY_MS} cover half a minute. */
+const STEP_MS = 500;
+
+/** Spares the link some of PouchDB's tries, and still resumes within five seconds. */
+export const MIN_WORK_DELAY_MS = 3_000;
 
 /** Ten minutes, as in PouchDB. */
 const MAX_DELAY_MS = 600_000;
@@ -20,15 +29,21 @@ export function backoffOf(options: { back_off_function?: Backoff }, log: Log): B
     } catch (error) {
       log.warn('back_off_function threw; using the default backoff', error);
     }
-    return defaultBackoff(previousDelayMs);
+    return Math.ceil(defaultBackoff(previousDelayMs));
   };
 }
 
-/** Follows PouchDB's `defaultBackOff` (pouchdb-utils): one to two times the previous delay. */
-function defaultBackoff(previousDelayMs: number): number {
-  const doubledMs = previousDelayMs ? previousDelayMs * 2 : MAX_FIRST_DELAY_MS;
-  const maxMs = Math.min(doubledMs, MAX_DELAY_MS);
-  const minMs = doubledMs > MAX_DELAY_MS ? MAX_DELAY_MS / 2 : previousDelayMs;
-  // PouchDB rounds down, so its delay of 1 ms never grows.
-  return Math.ceil(minMs + Math.random() * (maxMs - minMs));
+/**
+ * Returns the delay in milliseconds between the tries of a transfer that keeps failing while the
+ * server responds. It does not grow: PouchDB resets its backoff whenever it has read a change.
+ */
+export function workDelayOf(backoff: Backoff): number {
+  return Math.max(backoff(0), MIN_WORK_DELAY_MS);
+}
+
+/** After the steps, this is PouchDB's `defaultBackOff`: one to two times the previous delay. */
+function defaultBackoff(previousMs: number): number {
+  if (previousMs === 0) return FIRST_DELAY_MS * (0.5 + Math.random());
+  if (previousMs < MAX_STEPPED_DELAY_MS) return previousMs + STEP_MS * (0.9 + Math.random() / 5);
+  return Math.min(previousMs, MAX_DELAY_MS / 2) * (1 + Math.random());
 }

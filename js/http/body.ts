@@ -7,7 +7,7 @@ import { whenSettled } from '../util/async.js';
 import { getProperty, hasMethod, isRecord } from '../util/guards.js';
 import { parseJsonObject } from '../util/json.js';
 import { type EarlyResults, ResultsParser } from './results-parser.js';
-import { retryAfterOf } from './retry-delays.js';
+import { retryAfterOf } from './retry-after.js';
 import type { HttpResponse } from './types.js';
 
 /** Is called whenever part of a body arrives. */

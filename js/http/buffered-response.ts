@@ -1,7 +1,7 @@
 // PouchDB's adapter has no timeout for bodies, so the client reads them under its own.
 import { requestError } from '../core/errors.js';
 import { parseJsonObject } from '../util/json.js';
-import { retryAfterOf } from './retry-delays.js';
+import { retryAfterOf } from './retry-after.js';
 import type { HttpResponse } from './types.js';
 
 /** A response whose body is in memory, and can be read any number of times. */

@@ -8,10 +8,10 @@ import { CutoffError, streamText } from './body.js';
 import { BufferedResponse } from './buffered-response.js';
 import { Deadline } from './deadline.js';
 import { withFirstContact } from './first-contact.js';
+import type { Liveness } from './liveness.js';
 import { LockoutGuard } from './lockout-guard.js';
 import { withSlotRevocation } from './longpoll-slots.js';
-import { withLockoutGuard, withOutageDetection, withTokenRenewal } from './middleware.js';
-import { OutageDetector } from './outage-detector.js';
+import { withLiveness, withLockoutGuard, withTokenRenewal } from './middleware.js';
 import {
   canCheckConnections,
   markConnectionsStale,
@@ -37,15 +37,15 @@ export interface HttpClientOptions {
   transport: Transport;
   stats: StatsCollector;
   stallTimeoutMs: number;
-  /** Sends a small GET through this client. Never rejects. */
-  probe: () => Promise<unknown>;
+  /** Its probes pass through this client. */
+  liveness: Liveness;
   /** Is called for each 2xx response. */
   onSuccess: (url: string, response: HttpResponse) => void;
 }
 
 export class HttpClient {
   readonly stallTimeoutMs: number;
-  readonly outages: OutageDetector;
+  readonly liveness: Liveness;
   readonly #options: HttpClientOptions;
   readonly #lockoutGuard: LockoutGuard;
   readonly #sendThroughSteps: Send;
@@ -61,7 +61,7 @@ export class HttpClient {
   constructor(options: HttpClientOptions) {
     const { databaseUrl, transport, stallTimeoutMs } = options;
     this.stallTimeoutMs = stallTimeoutMs;
-    this.outages = new OutageDetector(databaseUrl, stallTimeoutMs);
+    this.liveness = options.liveness;
     this.#options = options;
     this.#lockoutGuard = new LockoutGuard(stallTimeoutMs);
 
@@ -69,10 +69,10 @@ export class HttpClient {
     let send: Send = (url, init) => this.#transmit(url, init);
     send = withSlotRevocation(send, stallTimeoutMs);
     if (transport.usesGlobalFetch) send = withConnectionCheck(send);
-    send = withOutageDetection(send, this.outages);
+    send = withLiveness(send, this.liveness);
     send = withLockoutGuard(send, this.#lockoutGuard, databaseUrl);
     if (transport.usesAppFetch) send = withTokenRenewal(send, this.#lockoutGuard);
-    send = withFirstContact(send, { databaseUrl, stallTimeoutMs, outages: this.outages });
+    send = withFirstContact(send, { databaseUrl, stallTimeoutMs, liveness: this.liveness });
     this.#sendThroughSteps = send;
   }
 
@@ -131,7 +131,7 @@ export class HttpClient {
         const earlyResults = response.ok ? settings.earlyResults : undefined;
         const onProgress = () => {
           deadline.recordData();
-          if (response.ok) this.outages.recordData();
+          if (response.ok) this.liveness.recordResponse(response.status, url);
         };
         return new BufferedResponse(response, await streamText(response, onProgress, earlyResults));
       });
@@ -168,7 +168,7 @@ export class HttpClient {
     }
     if (this.#needsProbe) {
       this.#needsProbe = false;
-      if (!canCheckConnections(url, init)) await deadline.suspendDuring(this.#options.probe());
+      if (!canCheckConnections(url, init)) await deadline.suspendDuring(this.liveness.probe());
     }
     const { signal } = deadline;
     onAbort(signal, () => {

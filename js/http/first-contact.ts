@@ -14,8 +14,8 @@ import {
   whenSettled,
 } from '../util/async.js';
 import { originOf } from '../util/url.js';
+import type { Liveness } from './liveness.js';
 import { usesBasicAuth } from './lockout-guard.js';
-import type { OutageDetector } from './outage-detector.js';
 import { markConnectionsStale } from './stale-connections.js';
 import type { ClientInit, HttpResponse, Send } from './types.js';
 
@@ -43,7 +43,7 @@ const originByTry = new Map<AbortController, string>();
 interface FirstContactOptions {
   databaseUrl: string;
   stallTimeoutMs: number;
-  outages: OutageDetector;
+  liveness: Liveness;
 }
 
 /** Repeats a GET for as long as the server may be starting. */
@@ -55,7 +55,6 @@ export function withFirstContact(send: Send, options: FirstContactOptions): Send
 class FirstContact {
   readonly #send: Send;
   readonly #options: FirstContactOptions;
-  #hasResponded = false;
   /** When the first request was sent, as a value of `performance.now()`. */
   #startedAt: number | undefined;
   #pendingCount = 0;
@@ -73,7 +72,7 @@ class FirstContact {
     this.#startedAt ??= performance.now();
     const isGet = (init.method ?? 'GET') === 'GET';
     if (!isGet || !this.#isWaiting || init.signal.aborted) return this.#sendAndTrack(url, init);
-    if (tries > TRIES_BEFORE_OUTAGE) this.#options.outages.reportSilence();
+    if (tries > TRIES_BEFORE_OUTAGE) this.#options.liveness.reportSilence();
     const isLast = usesBasicAuth(init.headers) && tries >= MAX_TRIES_WITH_PASSWORD;
     const response = await this.#try(url, init, isLast);
     // Chromium's cache makes a request wait for an open one with the same URL.
@@ -82,7 +81,10 @@ class FirstContact {
 
   get #isWaiting(): boolean {
     const elapsedMs = performance.now() - (this.#startedAt ?? Infinity);
-    return !this.#hasResponded && elapsedMs < this.#options.stallTimeoutMs * MAX_WAIT_FACTOR;
+    return (
+      !this.#options.liveness.hasDatabaseResponded &&
+      elapsedMs < this.#options.stallTimeoutMs * MAX_WAIT_FACTOR
+    );
   }
 
   /**
@@ -91,7 +93,7 @@ class FirstContact {
    * @param isLast - Wait for as long as the server may be starting, instead of for one timeout.
    */
   async #try(url: string, init: ClientInit, isLast: boolean): Promise<HttpResponse | undefined> {
-    const { stallTimeoutMs, outages } = this.#options;
+    const { stallTimeoutMs, liveness } = this.#options;
     const { deadline, signal } = init;
     const controller = createChildController(signal);
     const request = this.#sendAndTrack(url, { ...init, signal: controller.signal });
@@ -102,7 +104,7 @@ class FirstContact {
       deadline.tolerateTimeout(Promise.race([ended, this.#started.promise]), () => this.#isWaiting);
     let outcome = await wait();
     while (isLast && outcome === 'timeout') {
-      outages.reportSilence();
+      liveness.reportSilence();
       outcome = await wait();
     }
     if (outcome !== 'ended') {
@@ -125,13 +127,11 @@ class FirstContact {
   async #sendAndTrack(url: string, init: ClientInit): Promise<HttpResponse> {
     this.#pendingCount += 1;
     try {
-      const response = await this.#send(url, init);
-      // A gateway may serve other paths while the database's server is still starting.
-      this.#hasResponded ||= isFromServer(response) && url.startsWith(this.#options.databaseUrl);
-      return response;
+      return await this.#send(url, init);
     } finally {
       this.#pendingCount -= 1;
-      if (this.#hasResponded || this.#pendingCount === 0) this.#holdEnded.notifyAll();
+      if (this.#options.liveness.hasDatabaseResponded || this.#pendingCount === 0)
+        this.#holdEnded.notifyAll();
     }
   }
 

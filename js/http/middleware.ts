@@ -2,8 +2,8 @@
 import { isWrongPassword } from '../core/errors.js';
 import { readText, responseError } from './body.js';
 import { BufferedResponse } from './buffered-response.js';
+import type { Liveness } from './liveness.js';
 import type { LockoutGuard } from './lockout-guard.js';
-import type { OutageDetector } from './outage-detector.js';
 import { runningConnectionCheck } from './stale-connections.js';
 import { createHeadersLike, type Send } from './types.js';
 
@@ -66,18 +66,18 @@ export function withLockoutGuard(send: Send, guard: LockoutGuard, databaseUrl: s
   };
 }
 
-/** Reports each outcome to `outages`, except for the failures of optional requests. */
-export function withOutageDetection(send: Send, outages: OutageDetector): Send {
+/** Reports each outcome. The failure of an optional request is no interruption. */
+export function withLiveness(send: Send, liveness: Liveness): Send {
   return async (url, init) => {
-    const { isOptional } = init.settings;
+    const { settings, signal, deadline } = init;
     try {
       const response = await send(url, init);
-      if (!isOptional || response.status < 500) outages.recordResponse(response);
+      liveness.recordResponse(response.status, url);
+      if (response.status >= 500 && !settings.isOptional) liveness.recordInterruption();
       return response;
     } catch (error) {
-      if (isOptional) throw error;
-      if (init.signal.aborted) outages.recordInterruption();
-      else outages.recordFailure();
+      if (!signal.aborted || deadline.hasTimedOut) liveness.recordNoResponse();
+      if (!settings.isOptional) liveness.recordInterruption();
       throw error;
     }
   };

@@ -147,7 +147,8 @@ export class Transport {
       if (!agent || !wasConnectionClosed || init.signal.aborted) throw error;
       // The other idle connections may be closed too, and would make the retries fail.
       closeIdleConnections(url);
-      if ((init.method ?? 'GET') !== 'GET') throw error;
+      // After a request without a response, this one had a new connection.
+      if ((init.method ?? 'GET') !== 'GET' || this.#isUnreachable) throw error;
       return nodeFetch(url, init);
     }
   }

@@ -1,7 +1,6 @@
 // Makes documents stop being pending if the server has them, although the upload records do not say
 // so. The records may have been discarded, or written from the response of a stale replica. A push
 // does not notice that, because its checkpoint is past those changes. Nothing is uploaded here.
-import { backoffDelay } from '../http/retry-delays.js';
 import { startTimeout, type Timer } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb-internals/members.js';
 import { RevisionSet } from '../protocol/revision-set.js';
@@ -161,6 +160,7 @@ export class RecordRepair {
       this.#timer = undefined;
       onDue();
     };
-    this.#timer = startTimeout(onTimeout, backoffDelay(this.#incompleteRuns, BACKOFF));
+    const delayMs = Math.min(BACKOFF.initialMs * 2 ** (this.#incompleteRuns - 1), BACKOFF.maxMs);
+    this.#timer = startTimeout(onTimeout, delayMs);
   }
 }

@@ -106,7 +106,7 @@ export class DeferredTransfer {
     for (const { group, job } of downloads) {
       this.#queue.setUploading(context.target.isRemote);
       if (context.target.isRemote || hasConflict(group)) {
-        const fetched = await context.source.rejectOnOutage(fetchAll(job), signal);
+        const fetched = await fetchAll(job);
         await this.#deliver(group, diff, fetched);
       } else {
         await this.#deliverOnArrival(group, diff, job);
@@ -122,10 +122,9 @@ export class DeferredTransfer {
     diff: DiffResult,
     job: FetchJob,
   ): Promise<void> {
-    const { context, signal } = this.#options;
     let remaining = group;
     while (job.hasMore) {
-      const fetched = await context.source.rejectOnOutage(job.next(false), signal);
+      const fetched = await job.next(false);
       const ids = documentIdsOf(fetched);
       const arrived = remaining.filter(({ revision }) => ids.has(revision.id));
       remaining = remaining.filter(({ revision }) => !ids.has(revision.id));

@@ -3,7 +3,7 @@
 //
 // A round tries the oldest document, which keeps the order if the server has recovered. If that
 // fails, it tries one other, so that a bad document cannot block the rest. All follow a success.
-import { backoffDelay } from '../http/retry-delays.js';
+import { MAX_RETRY_DELAY_MS } from '../http/retry.js';
 
 /** The first delay before a failed revision is retried. Quick retries have already failed. */
 const INITIAL_BACKOFF_MS = 4_000;
@@ -74,5 +74,6 @@ export class RetryRounds {
 
 /** Returns the time of the next try, as a value of `performance.now()`. */
 export function afterBackoff(failureCount: number): number {
-  return performance.now() + backoffDelay(failureCount, { initialMs: INITIAL_BACKOFF_MS });
+  const delayMs = failureCount < 1 ? 0 : INITIAL_BACKOFF_MS * 2 ** (failureCount - 1);
+  return performance.now() + Math.min(delayMs, MAX_RETRY_DELAY_MS);
 }

@@ -107,6 +107,7 @@ export class AttemptStartup {
   #replicationId: string | undefined;
   /** Set if another tab was catching up when the attempt started. */
   #catchUpWait: CatchUpWait | undefined;
+  #isWritingEarlyCheckpoint = false;
   /** Only for a push. */
   #pullMemory: PullMemory | undefined;
 
@@ -115,6 +116,11 @@ export class AttemptStartup {
     this.#direction = options.direction;
     this.#feedGuard = options.direction.createFeedGuard(options.signal);
     this.#failuresToPass = options.direction.stages.retryQueue.listFailuresToPass();
+  }
+
+  /** Whether the attempt has got as far as a write that PouchDB only sends after `active`. */
+  get isWritingEarlyCheckpoint(): boolean {
+    return this.#isWritingEarlyCheckpoint;
   }
 
   /** @throws if a database fails, or the signal aborts. */
@@ -147,7 +153,9 @@ export class AttemptStartup {
     throwIfAborted(this.#options.signal);
     const { since, sharesSession: hasRunBefore } = startingPoint;
     const resumeSeq = this.#direction.stages.retryQueue.resume(checkpointer.fingerprint);
-    if (this.#feedGuard.needsEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
+    this.#isWritingEarlyCheckpoint = this.#feedGuard.needsEarlyCheckpoint;
+    if (this.#isWritingEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
+    this.#isWritingEarlyCheckpoint = false;
     const running =
       confirmed ??
       this.#replacePipeline({ since: resumeSeq ?? since, isTargetEmpty, hasRunBefore });
@@ -285,12 +293,14 @@ export class AttemptStartup {
   /** Continues or discards the pipeline of {@link #readLocalFeedEarly}, or starts one. */
   async #startFirstPush(): Promise<void> {
     const guess = await this.#guessFirstPush();
-    if (this.#targetChecked && !guess?.isTargetEmpty) {
-      this.#speculative?.controller.abort();
-      this.#speculative = undefined;
-    }
+    if (this.#targetChecked && !guess?.isTargetEmpty) this.#discardGuess();
     this.#targetChecked?.resolve();
     this.#startSpeculatively(guess);
+  }
+
+  #discardGuess(): void {
+    this.#speculative?.controller.abort();
+    this.#speculative = undefined;
   }
 
   #startSpeculatively(guess: Guess | undefined): void {
@@ -469,9 +479,14 @@ export class AttemptStartup {
   async #readCheckpoints(replicationId: string, actualId: Promise<string>): Promise<Checkpoints> {
     const checkpointer = this.#createCheckpointer(replicationId);
     await this.#direction.saveSince(checkpointer, this.#feedGuard);
-    const reading = checkpointer.read();
+    let isReading = true;
+    // What a guess downloads is lost if the checkpoints cannot confirm it.
+    const reading = checkpointer.read(() => {
+      if (isReading) this.#discardGuess();
+    });
     this.#onFirstRequestsSent();
     const startingPoint = await reading;
+    isReading = false;
     this.#direction.hooks.letOtherDirectionStart();
     if ((await actualId) !== replicationId) {
       throw new RestartRequiredError('The server at this URL has been replaced');

@@ -252,10 +252,8 @@ export class Attempt implements PushAttempt {
   }
 
   async #fetch(): Promise<TaskResult> {
-    const { source } = this.#direction.context;
     this.#reportFailure();
-    const fetching = this.#currentBatch().fetch();
-    const { docs, hasMore } = await source.rejectOnOutage(fetching, this.#signal);
+    const { docs, hasMore } = await this.#currentBatch().fetch();
     return { type: 'fetched', docs, hasMore, isCheckpointBlocked: this.#isCheckpointBlocked };
   }
 

@@ -44,6 +44,8 @@ export interface DirectionHooks {
   onAdvanced(): void;
   /** Is called with the error of a document that keeps failing, and with `null` once none does. */
   onDocumentError(error: Error | null): void;
+  /** Is called with the error of requests that are still being retried, and then with `null`. */
+  onFailing(error: Error | null): void;
   /** Calls the built-in `PouchDB.replicate` with the databases of this direction. */
   startBuiltinReplicator(options: ReplicateOptions): BuiltinReplication;
   /** A one-shot replication awaits this before it completes. A rejection fails the attempt. */

@@ -159,8 +159,8 @@ export class Echoes {
     if (revisions.length === 0) return [];
     if (revisions.length <= builtinReadSize(options.batch_size)) {
       // Unlike a diff, this is still sent for the final checkpoint of an attempt that has ended.
-      const retryOptions = { signal, log, outages: target.outages, competesWithUploads: true };
-      return withRetries(() => findMissing(target, revisions), retryOptions);
+      const retryOptions = { signal, log, liveness: target.liveness, competesWithUploads: true };
+      return withRetries(() => findMissing(target, revisions), { kind: 'lookup', ...retryOptions });
     }
     const size = batchSizeOf(context) ?? (serverOf(target) ? DIFF_SIZE : BUILTIN_BATCH_SIZE);
     const missing: RevisionRef[] = [];

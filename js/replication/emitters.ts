@@ -9,6 +9,7 @@ import type {
   EventEmitterClass,
   PouchInstance,
 } from '../pouchdb-internals/members.js';
+import { getProperty, isRecord } from '../util/guards.js';
 import { callListener, type Listener } from '../util/listeners.js';
 
 type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;
@@ -125,6 +126,9 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
     }
 
     end(event: 'complete' | 'error', value: unknown): void {
+      // The error has waited for the last checkpoint, and the app has cancelled meanwhile.
+      if (event === 'error' && this.cancelled)
+        return this.end('complete', toCancelledResult(value));
       for (const db of this.#databases) db.removeListener('destroyed', this.cancel);
       for (const endReservation of this.#endReservations) endReservation();
       if (event === 'complete') this.#resolve?.(value);
@@ -177,27 +181,25 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
 
     /**
      * The sync is active if either direction is, and paused if both are. An error does not wait for
-     * the other direction's transfer, which may take hours. `active` then follows at once.
+     * the other direction, which may take hours. If that is transferring, `active` follows at once.
      */
     #forwardEvents(direction: DirectionName, otherDirection: DirectionName): void {
       const replication = this[direction];
       forwardWrites(replication, this, direction);
       replication.on('first', (info: unknown) => this.emit('first', info));
       replication.on('active', () => {
-        const isFirstEvent = this.#activities[direction].type === 'starting';
         this.#activities[direction] = { type: 'active' };
         const other = this.#activities[otherDirection];
-        if (isFirstEvent && other.type === 'paused' && other.error)
-          this.emit('paused', other.error);
         if (other.type !== 'active' && !this.canceled) this.emit('active', { direction });
       });
       replication.on('paused', (error: unknown) => {
         this.#activities[direction] = { type: 'paused', error };
         const other = this.#activities[otherDirection];
         if (other.type === 'paused') this.emit('paused', error ?? other.error);
-        if (other.type !== 'active' || !error) return;
+        if (other.type === 'paused' || !error) return;
         this.emit('paused', error);
-        if (!this.canceled) this.emit('active', { direction: otherDirection });
+        if (other.type === 'active' && !this.canceled)
+          this.emit('active', { direction: otherDirection });
       });
     }
 
@@ -233,6 +235,16 @@ export function forwardWrites(
 ): void {
   replication.on('change', (change: unknown) => sync.emit('change', { direction, change }));
   replication.on('denied', (doc: unknown) => sync.emit('denied', { direction, doc }));
+}
+
+/** Returns the `result` of an error as that of a cancelled replication. */
+function toCancelledResult(error: unknown): object {
+  const result = getProperty(error, 'result');
+  return {
+    ...(isRecord(result) ? result : createUnstartedResult()),
+    ok: true,
+    status: 'cancelled',
+  };
 }
 
 /** The result of a replication that was cancelled before it started. */

@@ -1,6 +1,7 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, the knowledge about the server, and the status.
 import { Log } from '../core/log.js';
+import { stallTimeoutOf } from '../core/options.js';
 import type { StatsCollector } from '../core/stats.js';
 import type { Database } from '../databases/database.js';
 import { isLocal, openDatabase, usableDatabaseOf } from '../databases/open.js';
@@ -61,7 +62,11 @@ export async function startReplication(params: StartParams): Promise<void> {
   const [{ source, target, stats }] = params.directions;
   detectBuild(PouchDB);
   const log = new Log(pluginOptions.logger).child(redactedUrl(target._remote ? target : source));
-  const options = { stats, log, pluginOptions };
+  const stallTimeout = stallTimeoutOf(
+    pluginOptions,
+    params.directions.map(({ options }) => options.timeout),
+  );
+  const options = { stats, log, pluginOptions: { ...pluginOptions, stallTimeout } };
   const openingFirst = openDatabase(source, options);
   const [first, second] = await Promise.all([
     openingFirst,
@@ -122,6 +127,7 @@ class ReplicationGroup {
       push,
       getPushAttempt: () => push && this.#replicators.get(push)?.attempt,
       remoteState: this.#remoteState,
+      listServers: () => this.#usableDatabases.flatMap(({ liveness }) => liveness ?? []),
       pluginOptions,
     });
     this.#catchUpLock = this.#remoteState && this.#createCatchUpLock(this.#remoteState);
@@ -134,9 +140,6 @@ class ReplicationGroup {
 
   start(): void {
     const { directions } = this.#params;
-    for (const database of this.#databases) {
-      database.outages?.setListener((error) => this.#status.setOutage(error));
-    }
     if (directions.some(({ options }) => isLive(options) || options.retry)) {
       this.#stopWatchingConnectivity = onConnectivityChange((change) =>
         this.#onConnectivityChange(change),
@@ -195,9 +198,6 @@ class ReplicationGroup {
       this.#usableDatabases = [usableDatabaseOf(first), usableDatabaseOf(second)];
       const remote = this.#usableDatabases.find(({ isRemote }) => isRemote);
       if (this.#remoteState && remote) this.#remoteState.remote = remote;
-      // No further request would end an outage of the old route.
-      for (const { outages } of unusable) outages?.setListener(() => {});
-      this.#status.setOutage(undefined);
       this.#restartOthers(direction, 'the route has changed');
     }
     const [first, second] = this.#usableDatabases;
@@ -256,6 +256,7 @@ class ReplicationGroup {
         if (direction === this.#push) this.#status.onPushAdvanced();
       },
       onDocumentError: (error) => this.#status.setDocumentError(direction, error),
+      onFailing: (error) => this.#status.setFailing(direction, error),
       startBuiltinReplicator: (builtinOptions) => {
         this.#status.onBuiltinFallback(direction);
         return builtinReplicate.call(PouchDB, source, target, builtinOptions);

@@ -17,12 +17,14 @@ import {
   isThrottled,
   markAsNetworkError,
 } from '../http/error-classes.js';
-import { backoffDelay, MAX_RETRY_DELAY_MS } from '../http/retry-delays.js';
+import type { FailureClock, Work } from '../http/failure-clock.js';
+import { MAX_RETRY_DELAY_MS, retryDelay } from '../http/retry.js';
+import { retryAfterOf } from '../http/retry-after.js';
 import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.js';
 import { isStorageFailure } from '../pouchdb-internals/adapters/idb-recovery.js';
 import { isLive } from '../pouchdb-internals/members.js';
 import { formatSeq } from '../protocol/sequences.js';
-import { createAbortController, Notifier, sleep } from '../util/async.js';
+import { createAbortController, Notifier, resolveWithin, sleep } from '../util/async.js';
 import { isRecord } from '../util/guards.js';
 import { canonicalUrl } from '../util/url.js';
 import type { Attempt } from './attempt.js';
@@ -49,11 +51,8 @@ import {
 /** If this many restarts do not reach the end of the feed, the next one counts as a failure. */
 const MAX_CONSECUTIVE_RESTARTS = 6;
 
-/**
- * The delay before the second restart in a row. The first is immediate, as it is usually the only
- * one.
- */
-const INITIAL_RESTART_DELAY_MS = 100;
+/** An error waits this long for the last checkpoint, so that the app still hears of it in time. */
+const MAX_FINAL_CHECKPOINT_WAIT_MS = 2_000;
 
 /** The effects whose result is the next input of the state machine. */
 type AsyncEffect = Exclude<Effect, { type: 'emit' | 'fallBackToBuiltin' | 'complete' | 'fail' }>;
@@ -69,6 +68,8 @@ export class Replicator {
   #lastBackoffMs = 0;
   readonly #retryRequested = new Notifier();
   #consecutiveRestarts = 0;
+  /** The attempt that falls back to PouchDB's limits is a retry, which the failure clock times. */
+  readonly #fallback: Work;
   /** A failed checkpoint is reported both to `onError` and to the task that awaits it. */
   #lastRollback: RollbackError | undefined;
   /** The error of a failing document that the status shows. */
@@ -79,6 +80,7 @@ export class Replicator {
   constructor(options: DirectionOptions) {
     const replicateOptions = options.context.options;
     this.#direction = new Direction(options);
+    this.#fallback = { kind: this.#direction.isPush ? 'upload' : 'download' };
     this.#state = createMachine({
       isLive: isLive(replicateOptions),
       retries: Boolean(replicateOptions.retry),
@@ -151,6 +153,8 @@ export class Replicator {
     this.#controller = createAbortController();
     controller.abort();
     if (this.#state.phase.name !== 'starting') hooks.letOtherDirectionStart();
+    if (this.#state.phase.name === 'starting') hooks.onFailing(null);
+    else for (const clock of this.#plainClocks) clock.end(this.#fallback);
     if (!isStopping(this.#state)) return;
     activeTask.remove();
     hooks.onStopped();
@@ -174,7 +178,7 @@ export class Replicator {
 
   async #runAsyncEffect(effect: AsyncEffect, attempt: number): Promise<Input> {
     if (effect.type === 'startAttempt') return this.#startAttempt(attempt);
-    if (effect.type === 'backOff') return this.#backOff();
+    if (effect.type === 'backOff') return this.#backOff(effect.error);
     if (effect.type !== 'awaitListeners') return this.#runTask(effect);
     if (effect.isCompleting) await this.#direction.hooks.beforeComplete(this.#controller.signal);
     return { type: 'emitted' };
@@ -183,11 +187,11 @@ export class Replicator {
   async #startAttempt(attempt: number): Promise<Input> {
     const { signal } = this.#controller;
     const { stats, log } = this.#direction.context;
-    const delayMs = backoffDelay(this.#consecutiveRestarts - 1, {
-      initialMs: INITIAL_RESTART_DELAY_MS,
-    });
+    // The first restart is immediate, as it is usually the only one.
+    const delayMs = retryDelay(this.#consecutiveRestarts - 1);
     if (delayMs > 0) await sleep(delayMs, signal);
     if (!signal.aborted) this.#direction.chooseDatabases();
+    this.#watchFailures(attempt, signal);
     if (this.#direction.context.hasBuiltinLimits) await this.#waitForEarlierRequests(signal);
     this.#startTime = new Date().toISOString();
     stats.progress.startAttempt();
@@ -210,6 +214,32 @@ export class Replicator {
     return { type: 'started', since: started.since };
   }
 
+  /** Tells the app of a failure that a lower layer is still retrying. */
+  #watchFailures(attempt: number, signal: AbortSignal): void {
+    const { source, target, options, log } = this.#direction.context;
+    const backoff = options.retry ? backoffOf(options, log) : undefined;
+    const { hooks } = this.#direction;
+    const watcher = {
+      backoff,
+      onFailing: (error: unknown) => {
+        hooks.onFailing(toPublicError(failureOf(this.#state, error)));
+        this.#dispatch({ type: 'failing', error, attempt });
+      },
+      onTrying: () => this.#dispatch({ type: 'resumed', attempt }),
+      onRecovered: () => {
+        hooks.onFailing(null);
+        this.#dispatch({ type: 'resumed', attempt });
+      },
+    };
+    source.liveness?.clock.watch({ ...watcher, role: 'source' }, signal);
+    target.liveness?.clock.watch({ ...watcher, role: 'target' }, signal);
+  }
+
+  get #plainClocks(): FailureClock[] {
+    const { source, target } = this.#direction.context;
+    return [source, target].filter(isPlainRemote).map(({ liveness }) => liveness.clock);
+  }
+
   /** The requests of the previous attempt still count toward a limit on parallel requests. */
   async #waitForEarlierRequests(signal: AbortSignal): Promise<void> {
     const { source, target } = this.#direction.context;
@@ -221,10 +251,14 @@ export class Replicator {
     const { phase, attempt } = this.#state;
     const { signal } = this.#controller;
     if (!this.#attempt) throw new Error('No attempt has started');
+    if (task.type === 'diff')
+      for (const clock of this.#plainClocks) clock.recordTry(this.#fallback);
     const result = await this.#attempt.run(task);
     const uploadError =
       this.#direction.isPush && result.type === 'written' && result.result.fatalError;
     if (uploadError && !signal.aborted) this.#restartIfAvoidable(uploadError, attempt);
+    if (task.type === 'finishBatch' && !signal.aborted)
+      for (const clock of this.#plainClocks) clock.recordSuccess(this.#fallback.kind);
     const hasReachedEnd = phase.name === 'checkpointing' && phase.batch.page.isEnd;
     if (hasReachedEnd && !signal.aborted) this.#consecutiveRestarts = 0;
     // A new attempt only queues its failing documents again in the course of a batch.
@@ -234,21 +268,16 @@ export class Replicator {
     return result;
   }
 
-  async #backOff(): Promise<Input> {
-    this.#lastBackoffMs = this.#nextBackoffMs();
-    this.#direction.context.log.debug(`Starting the next attempt in ${this.#lastBackoffMs} ms`);
-    await this.#retryRequested.wait(this.#controller.signal, this.#lastBackoffMs);
-    const { source, target } = this.#direction.context;
+  async #backOff(error: unknown): Promise<Input> {
+    const { source, target, options, log } = this.#direction.context;
+    if (this.#startup?.isWritingEarlyCheckpoint) this.#lastBackoffMs = 0;
+    this.#lastBackoffMs = backoffOf(options, log)(this.#lastBackoffMs);
+    const requestedMs = Math.min(retryAfterOf(error) ?? 0, MAX_RETRY_DELAY_MS);
+    const delayMs = Math.max(this.#lastBackoffMs, requestedMs);
+    log.debug(`Starting the next attempt in ${delayMs} ms`);
+    await this.#retryRequested.wait(this.#controller.signal, delayMs);
     for (const remote of [source, target].filter(isPlainRemote)) remote.forgetId();
     return { type: 'start' };
-  }
-
-  #nextBackoffMs(): number {
-    const { options, log } = this.#direction.context;
-    const delayMs = backoffOf(options, log)(this.#lastBackoffMs);
-    // If only some documents fail, the others should not wait for ten minutes.
-    const isLimited = this.#documentError && !options.back_off_function;
-    return isLimited ? Math.min(delayMs, MAX_RETRY_DELAY_MS) : delayMs;
   }
 
   // Errors
@@ -285,6 +314,7 @@ export class Replicator {
       if (mayBeThrottled) for (const remote of remotes) remote.slowDown();
       log.warn('Falling back to small, sequential requests', error);
       this.#direction.useBuiltinLimits();
+      for (const clock of this.#plainClocks) clock.recordFailure(this.#fallback, error);
     }
     this.#dispatch({ type: 'restart', attempt });
     return true;
@@ -346,6 +376,8 @@ export class Replicator {
         if (replication.listenerCount('checkpoint') > 0) this.#emitCheckpoints(event.listInfos());
         break;
       case 'active':
+        // As in PouchDB, the backoff only grows while no change can be read.
+        this.#lastBackoffMs = 0;
         this.#emitWithState('active');
         break;
       case 'denied':
@@ -391,7 +423,6 @@ export class Replicator {
     const { deferred } = this.#direction.stages.retryQueue;
     const change = { ok: true, start_time: this.#startTime, ...info };
     if (change.pending !== undefined) change.pending += deferred.countOthers(info.docs);
-    this.#lastBackoffMs = 0;
     this.#emitWithState('change', change);
   }
 
@@ -434,7 +465,8 @@ export class Replicator {
     context.log.warn('The replication has failed', error);
     const publicError = toPublicError({ error, result: this.#withTimes(result) });
     // If the app starts a new replication at once, that should continue where this one has ended.
-    await this.#startup?.waitForFinalCheckpoint();
+    if (this.#startup)
+      await resolveWithin(this.#startup.waitForFinalCheckpoint(), MAX_FINAL_CHECKPOINT_WAIT_MS);
     this.#direction.end({ event: 'error', value: publicError });
   }
 

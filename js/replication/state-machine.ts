@@ -26,6 +26,8 @@
 // | any other     | failed, with retry  | emit `requestError` and `paused`, wait | backingOff          |
 // |               | failed, otherwise   | fail                                   | ended               |
 // |               | documentFailed      | emit `paused` and `active`             | the same            |
+// |               | failing             | emit `paused` with the error           | the same            |
+// |               | resumed             | emit `active` or `paused` again        | the same            |
 // |               | restart             | startAttempt, keeping the counters     | starting            |
 // |               | cancel              | complete, as cancelled                 | ended               |
 //
@@ -84,7 +86,7 @@ export type Effect =
   /** Results in `emitted` once the listeners of the preceding events have returned. */
   | { type: 'awaitListeners'; isCompleting: boolean }
   /** Results in `start` after a delay. */
-  | { type: 'backOff' }
+  | { type: 'backOff'; error: unknown }
   | { type: 'emit'; event: ReplicationEvent }
   /** The built-in replicator continues the replication. */
   | { type: 'fallBackToBuiltin'; counters: Counters }
@@ -116,6 +118,10 @@ export type Input = { attempt?: number } & (
   | { type: 'confirmed'; docs: Doc[] }
   /** A document has used up its tries, and others are still being transferred. */
   | { type: 'documentFailed'; error: unknown }
+  /** Requests are still being retried after several seconds. */
+  | { type: 'failing'; error: unknown }
+  /** Those requests have succeeded, or their transfer is under way again. */
+  | { type: 'resumed' }
   /** Deferred revisions are on their way. */
   | { type: 'transferring' }
   | { type: 'eventsWithheld' }
@@ -150,6 +156,8 @@ export interface MachineState {
   readonly publicState: 'pending' | 'active' | 'stopped';
   /** The current attempt has reached the end of the feed. */
   readonly isCaughtUp: boolean;
+  /** The app has been told of requests that are being retried, and not yet of their end. */
+  readonly isFailing: boolean;
   readonly counters: Counters;
 }
 
@@ -163,6 +171,7 @@ export function createMachine({ isLive = false, retries = false }): MachineState
     attempt: 0,
     publicState: 'pending',
     isCaughtUp: false,
+    isFailing: false,
     counters: createCounters(),
   };
 }
@@ -179,6 +188,8 @@ export function step(state: MachineState, input: Input): Transition {
   if (input.type === 'cancel') return onCancel(state);
   if (input.type === 'failed' || input.type === 'restart') return onInterruption(state, input);
   if (input.type === 'documentFailed') return onDocumentFailed(state, input.error);
+  if (input.type === 'failing') return onFailing(state, input.error);
+  if (input.type === 'resumed') return onResumed(state);
   return onProgress(state, input) ?? [state, []];
 }
 
@@ -248,6 +259,20 @@ function onDocumentFailed(state: MachineState, error: unknown): Transition {
   if (state.publicState !== 'active' || isStopping(state)) return [state, []];
   const failure = failureOf(state, error);
   return [state, [emit({ name: 'paused', failure }), emit({ name: 'active' })]];
+}
+
+function onFailing(state: MachineState, error: unknown): Transition {
+  if (state.isFailing || state.publicState === 'stopped' || isStopping(state)) return [state, []];
+  const failure = failureOf(state, error);
+  return [{ ...state, isFailing: true }, [emit({ name: 'paused', failure })]];
+}
+
+function onResumed(state: MachineState): Transition {
+  if (!state.isFailing || isStopping(state)) return [state, []];
+  const resumed = { ...state, isFailing: false };
+  if (state.publicState === 'active') return [resumed, [emit({ name: 'active' })]];
+  const isIdle = state.publicState === 'pending' && state.isCaughtUp;
+  return [resumed, isIdle ? [emit({ name: 'paused' })] : []];
 }
 
 function onTransferring(state: MachineState): Transition {
@@ -359,8 +384,17 @@ function onBatchFinished(
 
 function startAttempt(state: MachineState): Transition {
   const attempt = state.attempt + 1;
+  // After `paused` with an error, the next batch has to emit `active`.
+  const publicState = state.isFailing ? 'stopped' : state.publicState;
   return [
-    { ...state, phase: { name: 'starting' }, attempt, isCaughtUp: false },
+    {
+      ...state,
+      phase: { name: 'starting' },
+      attempt,
+      publicState,
+      isCaughtUp: false,
+      isFailing: false,
+    },
     [{ type: 'startAttempt' }],
   ];
 }
@@ -429,7 +463,7 @@ function fail(state: MachineState, error: unknown): Transition {
     emit({ name: 'requestError', failure }),
     // `paused` is only emitted for the first of several failures in a row.
     ...(state.publicState === 'stopped' ? [] : [emit({ name: 'paused', failure })]),
-    { type: 'backOff' },
+    { type: 'backOff', error },
   ];
   const phase: Phase = { name: 'backingOff' };
   return [{ ...state, phase, publicState: 'stopped', counters: createCounters() }, effects];

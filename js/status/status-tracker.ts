@@ -3,6 +3,7 @@
 // ever done so. A value that is not kept up to date is `null`.
 import type { StatsCollector } from '../core/stats.js';
 import { hasErrorClass } from '../http/error-classes.js';
+import type { Liveness } from '../http/liveness.js';
 import type { RemoteState } from '../pending/remote-state.js';
 import { scopeOf } from '../pending/scope.js';
 import { globals } from '../platform/environment.js';
@@ -51,8 +52,16 @@ export interface StatusTrackerOptions {
   getPushAttempt: () => PushAttempt | undefined;
   /** `undefined` unless exactly one of the databases is remote. */
   remoteState: RemoteState | undefined;
+  /** Returns the state of each remote database. */
+  listServers: () => Liveness[];
   /** The plugin's options. */
   pluginOptions: Options;
+}
+
+interface Failing {
+  /** `undefined` while a transfer is under way again. */
+  state: State | undefined;
+  error: Error;
 }
 
 interface DirectionStatus {
@@ -60,6 +69,10 @@ interface DirectionStatus {
   error: Error | null;
   /** The error of a document that keeps failing. It outlasts the transfer of others. */
   documentError?: Error | null;
+  /** A failure that is still being retried. It hides `state` and `error`. */
+  failing?: Failing;
+  /** When it last failed, as a value of `performance.now()`, unless it has made progress since. */
+  failedAt?: number;
   readonly stats: StatsCollector;
   readonly isPush: boolean;
   /** The built-in replicator has taken over, so the progress is unknown. */
@@ -70,6 +83,7 @@ export class StatusTracker {
   readonly #emitter: EventEmitter;
   readonly #store: StatusStore;
   readonly #remoteState: RemoteState | undefined;
+  readonly #listServers: () => Liveness[];
   /** Identifies this replication in the saved status. */
   readonly #key: number;
   #counter: UploadCounter | undefined;
@@ -87,8 +101,6 @@ export class StatusTracker {
   /** The progress of the tab that this replication waits for, or has waited for. */
   #otherTab: Progress | undefined;
   #progress = UNKNOWN_PROGRESS;
-  /** Set while the server does not respond, but the replication still waits for it. */
-  #outage: Error | undefined;
   /** Everything was exchanged, so the progress of the next backlog starts at 0. */
   #wasComplete = false;
   #lastSync: Date | null = null;
@@ -101,6 +113,7 @@ export class StatusTracker {
       options;
     this.#emitter = emitter;
     this.#store = store;
+    this.#listServers = options.listServers;
     this.#remoteState = remoteState;
     const remoteUrl = remoteState && canonicalUrl(remoteState.remote.pouch);
     const scopes = directions.map((direction) => scopeOf(direction.options));
@@ -159,13 +172,15 @@ export class StatusTracker {
     const direction = this.#statusOf(tracked);
     if (!direction) return;
     this.#runningCount -= 1;
+    direction.failing = undefined;
     // A `sync` reports an error without waiting for its other direction.
     if (event === 'error' || this.hasEnded) {
       this.#counter?.stop();
       this.#isFinal = true;
     }
-    if (event === 'error') this.#setError(direction, value);
-    else if (value.status === 'cancelled') this.#setState(direction, 'stopped');
+    if (event === 'error' && !tracked.replication.cancelled) this.#setError(direction, value);
+    else if (event === 'error' || value.status === 'cancelled')
+      this.#setState(direction, 'stopped');
     else this.#update();
   }
 
@@ -177,10 +192,12 @@ export class StatusTracker {
     this.#publish();
   }
 
-  /** Shows `offline` before any direction has failed. `undefined` ends that. */
-  setOutage(error: Error | undefined): void {
-    this.#outage = error;
-    if (!this.hasEnded) this.#publish();
+  /** Shows the error of requests that are still being retried. `null` ends that. */
+  setFailing(tracked: TrackedDirection, error: Error | null): void {
+    const direction = this.#statusOf(tracked);
+    if (!direction || (!error && !direction.failing)) return;
+    direction.failing = error ? { state: this.#stateAfter(direction, error), error } : undefined;
+    this.#publish();
   }
 
   /**
@@ -207,6 +224,7 @@ export class StatusTracker {
     const direction = this.#statusOf(tracked);
     if (!direction) return;
     direction.usesBuiltin = true;
+    direction.failing = undefined;
     if (direction.isPush) {
       this.#counter?.stop();
       this.#counter = undefined;
@@ -225,6 +243,7 @@ export class StatusTracker {
     // The listeners are prepended, so that the app's listeners see the status that their event
     // causes.
     replication.prependListener('active', () => {
+      if (direction.failing) direction.failing.state = undefined;
       // A live pull also becomes active for changes that the push has just uploaded.
       if (isPush || direction.state !== 'up-to-date') this.#setState(direction, 'syncing');
     });
@@ -234,6 +253,7 @@ export class StatusTracker {
     replication.prependListener('paused', (error: Error | undefined) => {
       if (!error) this.#onCaughtUp(direction);
     });
+    replication.prependListener('change', () => (direction.failedAt = undefined));
     replication.prependListener('requestError', (error: Error) => this.#setError(direction, error));
     return direction;
   }
@@ -245,11 +265,23 @@ export class StatusTracker {
   }
 
   #setError(direction: DirectionStatus, error: Error): void {
-    this.#setState(direction, isOffline(error) ? 'offline' : 'error', error);
+    direction.failing = undefined;
+    this.#setState(direction, this.#stateAfter(direction, error), error);
+    direction.failedAt = performance.now();
+  }
+
+  /** A request may get no response although others do: a browser hides a 413 without CORS headers. */
+  #stateAfter({ failedAt = Infinity }: DirectionStatus, error: Error): State {
+    const isUnreachable = (server: Liveness) =>
+      !server.isReachable && !server.hasRespondedSince(failedAt);
+    const isOffline =
+      hasErrorClass(error, 'network', 'timeout') && this.#listServers().some(isUnreachable);
+    return isOffline || globals.navigator?.onLine === false ? 'offline' : 'error';
   }
 
   #onCaughtUp(direction: DirectionStatus): void {
     direction.documentError = null;
+    direction.failedAt = undefined;
     direction.stats.progress.setChangesAfterBatch(0);
     // A push that has restarted pauses again without having been active, so the state does not
     // change.
@@ -384,9 +416,8 @@ export class StatusTracker {
   #publish(): void {
     if (this.#loading && !this.#isFinal) return;
     const previous = this.#store.current;
-    const isWaiting = this.#transferState === 'connecting' || this.#transferState === 'syncing';
-    const outage = isWaiting ? this.#outage : undefined;
-    const state = outage ? 'offline' : this.#visibleState();
+    const failing = this.#directions.map((direction) => direction.failing).find(Boolean);
+    const state = failing?.state ?? this.#visibleState();
     if (state === 'up-to-date') this.#lastSync = this.#transferStateSince;
     this.#progress = this.#nextProgress(state);
     const status: Status = {
@@ -394,7 +425,7 @@ export class StatusTracker {
       ...this.#progress,
       lastSync: this.#lastSync,
       pendingUploads: this.#counter?.pendingCount ?? null,
-      error: outage ?? this.#error,
+      error: failing?.error ?? this.#error,
     };
     if (isSameStatus(status, previous)) return;
     this.#store.set(status);
@@ -418,8 +449,4 @@ function isSameStatus(a: Status, b: Status): boolean {
     a.pendingUploads === b.pendingUploads &&
     a.error === b.error
   );
-}
-
-function isOffline(error: Error): boolean {
-  return hasErrorClass(error, 'network', 'timeout') || globals.navigator?.onLine === false;
 }

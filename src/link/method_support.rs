@@ -28,6 +28,7 @@ struct FailedMethod {
 #[derive(Debug, Default)]
 pub(crate) struct MethodSupport {
     failed: Vec<FailedMethod>,
+    has_served_bulk_get: bool,
 }
 
 impl MethodSupport {
@@ -36,6 +37,15 @@ impl MethodSupport {
         entry
             .and_then(|entry| entry.disabled_until)
             .is_none_or(|until| now >= until)
+    }
+
+    pub(crate) fn has_served_bulk_get(&self) -> bool {
+        self.has_served_bulk_get
+    }
+
+    /// Records a response that has documents.
+    pub(crate) fn on_served(&mut self, method: Method) {
+        self.has_served_bulk_get |= matches!(method, Method::ReadOneReplica | Method::ReadLatest);
     }
 
     /// Forgets the failures of a method.

@@ -6,7 +6,7 @@ use pouchdb_fast_sync::config::{JobConfig, Kind, Priority, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass::{
     GatewayError, Network, Permanent, Rejected, ServerError, Timeout, TooLarge, Unsupported,
 };
-use pouchdb_fast_sync::error::Health;
+use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::request::Method::{
     Attachment, InlineAttachments, MultipartAttachments, ReadLatest, ReadOneReplica, ReadSingle,
 };
@@ -56,6 +56,32 @@ fn bounds_the_requests_if_only_the_probe_succeeds() {
             assert!(harness.has_failed(), "{kind:?}, {class:?}");
         }
     }
+}
+
+fn lasting(class: ErrorClass) -> Failure {
+    Failure {
+        backoff: Some(Duration::from_secs(3)),
+        ..class.into()
+    }
+}
+
+#[test]
+fn sends_one_request_into_a_lasting_outage() {
+    let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 50);
+    harness.health = Health::Down;
+    assert_eq!(harness.serve(lasting(Network), |_| true).len(), 1);
+    assert!(harness.has_failed());
+}
+
+#[test]
+fn isolates_an_item_with_one_request_for_each_backoff_once_the_failure_lasts() {
+    let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 16);
+    let started_at = harness.now;
+    let mut requests = harness.serve(lasting(ServerError), |request| request.items.contains(&0));
+    requests.retain(|request| request.items.contains(&0));
+    assert_eq!(sizes_of(&requests), [16, 4, 1]);
+    assert!(harness.now >= started_at + Duration::from_secs(9));
+    harness.expect_delivery(16, &[0]);
 }
 
 #[test]
@@ -108,7 +134,10 @@ fn splits_a_download_that_is_too_large_and_keeps_its_method() {
 #[test]
 fn falls_back_then_splits_and_then_sends_a_get_for_a_bad_revision() {
     for class in [Network, ServerError, Rejected] {
-        let mut harness = Harness::reading(100);
+        // The first revision shows that the server has `_bulk_get`.
+        let mut harness = Harness::reading(1);
+        harness.serve(class, |_| false);
+        harness.enqueue(99, 0);
         let mut requests = harness.serve(class, |request| request.items.contains(&37));
         assert!(requests.len() < 40, "{class:?}: {requests:?}");
         requests.retain(|request| request.items.contains(&37));
@@ -119,6 +148,19 @@ fn falls_back_then_splits_and_then_sends_a_get_for_a_bad_revision() {
         assert!(sizes_of(&requests).is_sorted_by(|a, b| a >= b));
         harness.expect_delivery(100, &[37]);
     }
+}
+
+#[test]
+fn sends_gets_without_splitting_if_the_first_bulk_get_fails() {
+    let mut harness = Harness::reading(40);
+    let requests = harness.serve(ServerError, |request| request.method != ReadSingle);
+    assert!(
+        sizes_of(&requests)
+            .iter()
+            .all(|&size| size == 40 || size == 1)
+    );
+    assert_eq!(requests.len(), 3 + 40);
+    harness.expect_delivery(40, &[]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pouchdb_fast_sync::config::{JobConfig, Kind, Priority};
 use pouchdb_fast_sync::error::{ErrorClass, Health};
 
-use crate::support::{Harness, sizes_of};
+use crate::support::{Harness, rate_limit, sizes_of};
 
 const NOTE_BYTES: u64 = 1_000;
 
@@ -52,6 +52,22 @@ fn sends_parallel_downloads_again_right_after_an_outage() {
     harness.enqueue(1_000, 0);
 
     assert_eq!(harness.poll_requests().len(), 4);
+}
+
+#[test]
+fn does_not_space_requests_further_because_a_retry_was_throttled_too() {
+    let mut harness = writing(1, NOTE_BYTES);
+    for _ in 0..5 {
+        let request = harness.expect_one_request();
+        harness.fail(&request, rate_limit(None));
+    }
+    let request = harness.expect_one_request();
+    harness.respond(&request);
+
+    harness.now += Duration::from_millis(200);
+    harness.enqueue(1, NOTE_BYTES);
+
+    assert_eq!(harness.poll_requests().len(), 1);
 }
 
 #[test]

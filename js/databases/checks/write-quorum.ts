@@ -28,10 +28,10 @@ export async function hasWriteQuorum(database: Database, signal: AbortSignal): P
 }
 
 async function probe(database: Database, signal: AbortSignal): Promise<void> {
-  const { log, outages } = database;
+  const { log, liveness } = database;
   const send = () => database.probeQuorum(PROBE_DOCS);
   try {
-    await withRetries(send, { signal, log, outages });
+    await withRetries(send, { kind: 'lookup', signal, log, liveness });
   } catch (error) {
     if (mayBeOutage(error) || isThrottled(error)) throw error;
   }

@@ -13,7 +13,7 @@ import type { Server } from './server/server.js';
 export async function getLocalDoc(server: Server, id: string): Promise<Doc> {
   server.assertUsable();
   const get: Method<'get'> = (...args) => {
-    server.health.recordCheckpointId(args[0]);
+    server.metadata.recordCheckpointId(args[0]);
     return server.adapter.get(...args);
   };
   return withWrappers(server.pouch, 'get', get)(id).catch(rethrowWithCode);

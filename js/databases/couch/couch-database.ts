@@ -1,7 +1,7 @@
 // A server on the planned route. The plugin sends the requests itself, in place of the methods of
 // PouchDB's HTTP adapter. This class only connects the interface to the folders next to it.
 import type { LackingFiles } from '../../core/progress.js';
-import type { OutageDetector } from '../../http/outage-detector.js';
+import type { Liveness } from '../../http/liveness.js';
 import { withRetries } from '../../http/retry.js';
 import { buildChangesPath, type PageParams } from '../../protocol/changes.js';
 import type { DiffFunction } from '../../protocol/diff-result.js';
@@ -42,8 +42,8 @@ export class CouchDatabase extends Database {
 
   // The connection
 
-  override get outages(): OutageDetector {
-    return this.server.outages;
+  override get liveness(): Liveness {
+    return this.server.liveness;
   }
 
   override get quorumMissCount(): number {
@@ -68,10 +68,6 @@ export class CouchDatabase extends Database {
 
   override explainError(error: unknown): Promise<void> {
     return this.server.explainError(error);
-  }
-
-  override rejectOnOutage<T>(download: Promise<T>, signal: AbortSignal): Promise<T> {
-    return this.server.health.rejectOnOutage(download, signal);
   }
 
   // Information
@@ -175,10 +171,10 @@ export class CouchDatabase extends Database {
   ): Promise<T> {
     const tryTask = (isRetry: boolean) => {
       // Whatever its status, this failure would have stopped PouchDB. See feed-guard.ts.
-      if (isRetry) this.outages.recordInterruption();
+      if (isRetry) this.liveness.recordInterruption();
       return task();
     };
-    return withRetries(tryTask, { ...options, log: this.log, outages: this.outages });
+    return withRetries(tryTask, { ...options, log: this.log, liveness: this.liveness });
   }
 
   stableSeq(seq: Seq): Promise<Seq> {

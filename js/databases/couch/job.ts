@@ -23,9 +23,11 @@ import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options
 import type { StatsCollector } from '../../core/stats.js';
 import { plannerOf } from '../../engine/planners.js';
 import { onTrap } from '../../engine/trap-guard.js';
+import { MIN_WORK_DELAY_MS, workDelayOf } from '../../http/backoff.js';
 import { CutoffError } from '../../http/body.js';
-import { classifyError, responseStatusOf } from '../../http/error-classes.js';
-import { retryAfterOf } from '../../http/retry-delays.js';
+import { classifyError, hasErrorClass, responseStatusOf } from '../../http/error-classes.js';
+import type { Work, WorkKind } from '../../http/failure-clock.js';
+import { retryAfterOf } from '../../http/retry-after.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { isWrapped } from '../../pouchdb-internals/wrappers.js';
 import {
@@ -39,6 +41,15 @@ import type { Server } from './server/server.js';
 
 /** Over HTTP/1.1, browsers open this many connections to a server. Node has no limit. */
 const BROWSER_CONNECTIONS = 6;
+
+/** The caller of a `postOnce` retries it, and so times its failures. */
+const WORK_BY_JOB: Record<JobKind['kind'], WorkKind | undefined> = {
+  read: 'download',
+  attachment: 'download',
+  diff: 'diff',
+  write: 'upload',
+  postOnce: undefined,
+};
 
 export interface JobOptions<Item> {
   server: Server;
@@ -67,12 +78,14 @@ export class Job<Item> {
   readonly #engine: Engine;
   readonly #id: number;
   readonly #controller: AbortController;
+  readonly #work: Work | undefined;
   /** The items that are not delivered yet. */
   readonly #entries: Entry<Item>[] = [];
   /** The planner's index of the first entry. */
   #firstIndex = 0;
   #delivery = createDeferred<Item[]>();
   #error: unknown;
+  #wasLasting = false;
   /** The requests in flight that the planner has cut off. */
   readonly #cutOffIds = new Set<number>();
   #latestRequest: Promise<unknown> | undefined;
@@ -83,6 +96,8 @@ export class Job<Item> {
     this.#options = options;
     this.#engine = plannerOf(server.pouch);
     this.#controller = createChildController(signal);
+    const workKind = WORK_BY_JOB[settings.kind];
+    this.#work = workKind && { kind: workKind };
     const timing = {
       stallTimeoutMs: server.stallTimeoutMs,
       roundTripMs: server.transport.roundTripMs ?? 0,
@@ -91,6 +106,7 @@ export class Job<Item> {
     const removeTrapListener = onTrap(({ message }) => this.end(new RestartRequiredError(message)));
     onAbort(this.#controller.signal, () => {
       removeTrapListener();
+      this.#stopClock();
       this.#delivery.resolve([]);
       this.#engine.close(this.#id);
     });
@@ -128,10 +144,15 @@ export class Job<Item> {
    * @throws if the server fails for all items, or the signal aborts.
    */
   async next(maxCount: number, waitForAll: boolean): Promise<Item[]> {
+    const { server } = this.#options;
     this.#throwIfEnded();
     this.#delivery = createDeferred();
     this.#engine.awaitDelivery(this.#id, maxCount, waitForAll);
+    const waiting = createChildController(this.#controller.signal);
+    if (this.#work?.kind === 'download')
+      void server.liveness.watchForSilence(server.stallTimeoutMs, waiting.signal);
     const items = await this.#delivery.promise;
+    waiting.abort();
     this.#throwIfEnded();
     return items;
   }
@@ -158,7 +179,7 @@ export class Job<Item> {
         return request;
       },
       cutOff: (id) => this.#cutOffIds.add(id),
-      probe: () => server.health.probe(),
+      probe: () => server.liveness.probe(),
       disable: (method) => {
         server.log.warn(`${method} requests failed; avoiding them for a while`);
       },
@@ -169,6 +190,8 @@ export class Job<Item> {
       deliver: (count) => {
         this.#firstIndex += count;
         this.#delivery.resolve(this.#entries.splice(0, count).map(({ item }) => item));
+        // A job for downloads stays open, although nothing is retried any more.
+        if (this.#entries.length === 0) this.#stopClock();
       },
       fail: (index) => this.end(this.#entryAt(index).error),
     };
@@ -188,16 +211,22 @@ export class Job<Item> {
     const indexes = new Map(plan.items.map((index) => [this.#entryAt(index).item, index]));
     const job = { engine: this.#engine, jobId: this.#id, server, signal };
     const isCutOff = () => this.#cutOffIds.has(plan.id);
-    const request = new PlannedRequest({ ...job, plan, indexes, fetch, isCutOff });
+    const sentAt = performance.now();
+    const onProgress = () => {
+      if (this.#work) server.liveness.clock.recordSuccess(this.#work.kind, sentAt);
+    };
+    const request = new PlannedRequest({ ...job, plan, indexes, fetch, isCutOff, onProgress });
     try {
       server.assertUsable();
+      if (this.#work) server.liveness.clock.recordTry(this.#work);
       await send(request);
+      onProgress();
       return undefined;
     } catch (thrown) {
       const error = thrown || new Error('The request failed without a reason');
       for (const entry of entries) entry.error = error;
       this.#handleFailure(error);
-      return describeFailure(error, request.keptBytes);
+      return describeFailure(error, request.keptBytes, this.#nextBackoffMs());
     } finally {
       this.#cutOffIds.delete(plan.id);
     }
@@ -207,8 +236,28 @@ export class Job<Item> {
     // A password must not be sent again, because CouchDB locks the account after repeated failures.
     if (isWrongPassword(error) || error instanceof RestartRequiredError) this.end(error);
     if (this.#controller.signal.aborted || error instanceof CutoffError) return;
-    this.#options.stats?.recordRetry();
-    this.#options.server.log.debug('A request failed', error);
+    const { server, stats } = this.#options;
+    stats?.recordRetry();
+    server.log.debug('A request failed', error);
+    // A size limit only shows how to divide the work.
+    if (this.#work && !hasErrorClass(error, 'tooLarge'))
+      server.liveness.clock.recordFailure(this.#work, error);
+  }
+
+  /**
+   * Returns `undefined` unless the failure is lasting. The first such failure does not call the
+   * app's `back_off_function`: in an outage it ends the attempt, which calls that as PouchDB does.
+   */
+  #nextBackoffMs(): number | undefined {
+    const backoff = this.#work && this.#options.server.liveness.clock.backoffFor(this.#work);
+    const wasLasting = this.#wasLasting;
+    this.#wasLasting = backoff !== undefined;
+    if (!backoff) return undefined;
+    return wasLasting ? workDelayOf(backoff) : MIN_WORK_DELAY_MS;
+  }
+
+  #stopClock(): void {
+    if (this.#work) this.#options.server.liveness.clock.end(this.#work);
   }
 }
 
@@ -234,11 +283,16 @@ export function defaultReadSettings(server: Server): JobPriority & DownloadLimit
   };
 }
 
-function describeFailure(error: unknown, keptBytes: number): HostFailure {
+function describeFailure(
+  error: unknown,
+  keptBytes: number,
+  backoffMs: number | undefined,
+): HostFailure {
   return {
     errorClass: error instanceof InvalidPartError ? 'invalidPart' : classifyError(error),
     status: responseStatusOf(error),
     retryAfterMs: retryAfterOf(error),
+    backoffMs,
     isFromApp: !hasPluginCode(error),
     keptBytes,
   };

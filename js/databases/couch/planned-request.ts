@@ -23,6 +23,8 @@ interface PlannedRequestParts<Item> {
   jobId: number;
   fetch: EngineFetch;
   isCutOff: () => boolean;
+  /** Is called whenever a part of a download has arrived. */
+  onProgress: () => void;
   server: Server;
   signal: AbortSignal;
 }
@@ -98,8 +100,9 @@ export class PlannedRequest<Item = unknown> {
    * @throws {CutoffError} if the planner no longer wants the rest.
    */
   reportProgress(byteCount: number): void {
-    const { engine, jobId, isCutOff } = this.#parts;
+    const { engine, jobId, isCutOff, onProgress } = this.#parts;
     if (isCutOff()) throw new CutoffError();
+    onProgress();
     if (!this.signal.aborted) engine.reportProgress(jobId, this.plan.id, byteCount);
   }
 

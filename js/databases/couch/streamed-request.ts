@@ -11,7 +11,7 @@ import {
   streamText,
 } from '../../http/body.js';
 import { Deadline } from '../../http/deadline.js';
-import { isNetworkError, isTimeout, markAsNetworkError } from '../../http/error-classes.js';
+import { hasErrorClass, isTimeout, markAsNetworkError } from '../../http/error-classes.js';
 import type { AdapterInit, HttpResponse } from '../../http/types.js';
 import type { PlannedRequest } from './planned-request.js';
 import type { Server } from './server/server.js';
@@ -91,7 +91,7 @@ export class StreamedRequest {
     const { source, planned, stats } = this.#download;
     this.assertActive();
     this.#deadline.recordData();
-    source.outages.recordData();
+    source.liveness.recordResponse();
     stats.recordBytesReceived(byteCount);
     planned.reportProgress(byteCount);
   }
@@ -124,8 +124,8 @@ export class StreamedRequest {
     const { source, planned } = this.#download;
     this.#deadline.abort();
     const wasIntended = planned.signal.aborted || error instanceof CutoffError;
-    if (!wasIntended && isTimeout(error)) source.outages.recordInterruption();
-    if (!wasIntended && isNetworkError(error)) source.outages.recordFailure();
+    if (!wasIntended && hasErrorClass(error, 'timeout', 'network'))
+      source.liveness.recordInterruption();
     throw error;
   }
 

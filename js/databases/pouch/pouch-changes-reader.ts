@@ -192,6 +192,7 @@ export class PouchChangesReader implements ChangesReader {
     const { source, changesOptions, filter, signal } = this.#options;
     const fail = (error: unknown) => {
       if (source.isRemote) markAsNetworkError(error);
+      source.liveness?.recordError(error);
       this.#failure = { error };
       this.#updated.notifyAll();
     };

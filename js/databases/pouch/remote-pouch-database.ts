@@ -10,6 +10,7 @@ import {
 import type { Log } from '../../core/log.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { isThrottled, markAsNetworkError, mayBeOutage } from '../../http/error-classes.js';
+import { Liveness } from '../../http/liveness.js';
 import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.js';
 import type { Method, PouchInstance } from '../../pouchdb-internals/members.js';
 import {
@@ -33,7 +34,7 @@ import type {
 } from '../../protocol/types.js';
 import { fromCallback, Notifier, resolveWithin, sleep, throwIfAborted } from '../../util/async.js';
 import { clone } from '../../util/clone.js';
-import { getProperty, isArrayOf, isRecord } from '../../util/guards.js';
+import { getProperty, isArrayOf, isRecord, isString } from '../../util/guards.js';
 import { totalJsonLength } from '../../util/json.js';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.js';
 import { createObservedAdapter } from '../common/private-adapter.js';
@@ -68,7 +69,7 @@ export class RemotePouchDatabase extends PouchDatabase {
   #pendingCallCount = 0;
   readonly #becameIdle = new Notifier();
   #quorumMissCount = 0;
-  #failureCount = 0;
+  readonly #liveness: Liveness;
   #throttledUntil = 0;
   /** Concurrent callers share it, because each request may count as a failed login. */
   #pendingId: Promise<string> | undefined;
@@ -78,6 +79,7 @@ export class RemotePouchDatabase extends PouchDatabase {
   constructor(pouch: PouchInstance, log: Log, reason: string) {
     super(pouch, log);
     this.reason = reason;
+    this.#liveness = new Liveness({ databaseUrl: canonicalUrl(pouch), log });
     const origin = getHttpOrigin(pouch);
     this.#adapter =
       origin &&
@@ -95,14 +97,17 @@ export class RemotePouchDatabase extends PouchDatabase {
     return this.#quorumMissCount;
   }
 
-  override get failureCount(): number {
-    return this.#failureCount;
+  override get liveness(): Liveness {
+    return this.#liveness;
   }
 
   override async call<T>(operation: () => PromiseLike<T>): Promise<T> {
     this.#pendingCallCount += 1;
     try {
-      return await operation();
+      const result = await operation();
+      // `id()` returns a string even if its request fails.
+      if (!isString(result)) this.#liveness.recordResponse();
+      return result;
     } catch (error) {
       this.#recordFailure(error);
       throw error;
@@ -226,7 +231,8 @@ export class RemotePouchDatabase extends PouchDatabase {
   #recordFailure(error: unknown): void {
     markAsNetworkError(error);
     if (isThrottled(error)) this.slowDown();
-    if (mayBeOutage(error) || isThrottled(error)) this.#failureCount += 1;
+    if (mayBeOutage(error) || isThrottled(error)) this.#liveness.recordInterruption();
+    this.#liveness.recordError(error);
     const mayShowPassword = this.#mayBeMisparsed && messageOf(error).includes('://');
     if (mayShowPassword && isRecord(error)) hideMisparsedUrl(error, redactedUrl(this.pouch));
   }

@@ -71,14 +71,14 @@ export class CheckpointStore {
   }
 
   /** Reads the starting point. A write before this call, for `since`, discards the history. */
-  read(): Promise<CheckpointDoc | undefined> {
-    const reading = this.#read();
+  read(onFailure: () => void): Promise<CheckpointDoc | undefined> {
+    const reading = this.#read(onFailure);
     this.#reading = whenSettled(reading);
     return reading;
   }
 
-  async #read(): Promise<CheckpointDoc | undefined> {
-    this.#lastKnown = await this.peek();
+  async #read(onFailure: () => void): Promise<CheckpointDoc | undefined> {
+    this.#lastKnown = await this.peek(onFailure);
     this.#readAt = performance.now();
     this.#keepsHistory = true;
     return this.#lastKnown;
@@ -94,10 +94,18 @@ export class CheckpointStore {
     this.#readAt = undefined;
   }
 
-  /** Reads the stored document without changing {@link lastKnown}. */
-  peek(): Promise<CheckpointDoc | undefined> {
+  /**
+   * Reads the stored document without changing {@link lastKnown}.
+   *
+   * @param onFailure - Is called for each try that fails, and is repeated.
+   */
+  peek(onFailure?: () => void): Promise<CheckpointDoc | undefined> {
     const { database, signal } = this.#options;
-    return database.withCheckpointRetries(() => this.#get(), { signal });
+    return database.withCheckpointRetries(() => this.#get(), {
+      kind: 'checkpointRead',
+      onFailure,
+      signal,
+    });
   }
 
   /** Whether a read returns the last write. It does not if a cache is in front of the server. */
@@ -128,7 +136,11 @@ export class CheckpointStore {
     };
     for (let conflicts = 0; conflicts < MAX_WRITE_CONFLICTS; conflicts++) {
       try {
-        await database.withCheckpointRetries(tryWrite, { ...retryOptions, signal });
+        await database.withCheckpointRetries(tryWrite, {
+          ...retryOptions,
+          kind: 'checkpointWrite',
+          signal,
+        });
         return true;
       } catch (error) {
         if (!hasStatus(error, 409)) throw error;

@@ -182,17 +182,21 @@ export class Checkpointer {
     );
   }
 
-  /** Reads both documents, and returns where the attempt has to start. */
-  async read(): Promise<StartingPoint> {
+  /**
+   * Reads both documents, and returns where the attempt has to start.
+   *
+   * @param onFailure - Is called before a read is retried, even one that is not awaited.
+   */
+  async read(onFailure: () => void): Promise<StartingPoint> {
     await waitForFinalCheckpoint(this.#options.replicationId);
-    return this.#withLock('shared', () => this.#readDocuments());
+    return this.#withLock('shared', () => this.#readDocuments(onFailure));
   }
 
-  async #readDocuments(): Promise<StartingPoint> {
+  async #readDocuments(onFailure: () => void): Promise<StartingPoint> {
     const { source, ownCheckpoint, signal } = this.#options;
     throwIfAborted(signal);
-    const sourceRead = this.#sourceStore && awaitLater(this.#sourceStore.read());
-    const targetDoc = await this.#targetStore?.read();
+    const sourceRead = this.#sourceStore && awaitLater(this.#sourceStore.read(onFailure));
+    const targetDoc = await this.#targetStore?.read(onFailure);
     // Without a local checkpoint, a pull starts at 0 whatever the server's document says.
     const isFirstPull = this.#targetStore && !targetDoc && source.isRemote;
     const sourceDoc = isFirstPull ? undefined : await sourceRead;

@@ -155,8 +155,14 @@ export class RestoreDetector {
     options: LossOptions,
     signal: AbortSignal,
   ): Promise<Loss> {
-    const { log, outages } = database;
-    const retryOptions = { signal, log, outages, competesWithUploads: true };
+    const { log, liveness } = database;
+    const retryOptions = {
+      kind: 'lookup',
+      signal,
+      log,
+      liveness,
+      competesWithUploads: true,
+    } as const;
     for (let start = 0; start < samples.length; start += this.#samplesPerRequest) {
       const batch = samples.slice(start, start + this.#samplesPerRequest);
       const loss = await withRetries(() => findLoss(database, batch, options), retryOptions);

@@ -192,7 +192,10 @@ impl Recovery {
             self.delay_until(request.sent_at() + FAILING_REQUEST_INTERVAL);
         }
         if let Some(cause) = throttle_cause(failure) {
-            link.throttle.on_throttled(cause, failure.retry_after, now);
+            let is_retry = job.queue[request.pending()[0]].failures > 0;
+            let was_delayed = is_retry || failure.backoff.is_some();
+            link.throttle
+                .on_throttled(cause, failure.retry_after, was_delayed, now);
         }
         if let Some(sizer) = link.upload_size_mut(&job.config.kind) {
             sizer.on_failure(request.upload_sample(now), now);
@@ -236,7 +239,9 @@ impl Recovery {
         for &key in request.pending() {
             job.queue.requeue(key, failed_try.failures);
         }
-        if failed_try.needs_backoff(decision) {
+        if let Some(backoff) = failure.backoff.filter(|_| decision != Decision::FallBack) {
+            self.delay_until(now + backoff);
+        } else if failed_try.needs_backoff(decision) {
             // A connection that has lasted for the whole delay is worth another try at once.
             let start = if failure.class == ErrorClass::Network {
                 request.sent_at()
@@ -293,6 +298,8 @@ impl Recovery {
             method: request.method(),
             item_count: request.item_count(),
             failures: earlier_failures + 1,
+            is_unproven: request.method() == Method::ReadLatest
+                && !link.methods.has_served_bulk_get(),
             is_silent: has_only_timed_out && !is_isolating_item,
             follows_failed_item: had_extended_timeout
                 || congestion.failed_items().are_retries_futile(),

@@ -55,6 +55,7 @@ impl ResponseHandler<'_> {
         let bytes_per_doc = bytes / found_count.max(1) as u64;
         if found_count > 0 {
             self.recovery.reset_counts();
+            self.link.methods.on_served(method);
             self.link
                 .congestion_mut(&self.job.config.kind)
                 .failed_items_mut()

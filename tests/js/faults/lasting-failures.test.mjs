@@ -150,7 +150,8 @@ test(
     refuse(couch, ({ path, bodyJSON }) =>
       JSON.stringify([path, bodyJSON?.docs]).includes('broken'),
     );
-    const isLast = ({ bodyJSON }) => bodyJSON?.docs?.some(({ id }) => id === docs.at(-1)._id);
+    const isLast = ({ path, bodyJSON }) =>
+      JSON.stringify([path, bodyJSON?.docs]).includes(docs.at(-1)._id);
     couch.faults.add({ when: isLast, times: Infinity, action: faults.delay(15_000) });
     const db = createLocalDb(t, withWasm);
     const pull = db.replicate.from(url, { ...LIVE, batch_size: 100 });
@@ -233,6 +234,7 @@ test('emits "active" when the upload of a deferred file resumes', TIMEOUT, async
 
   couch.goOnline();
   await waitFor(t, () => upload.hits === 2);
+  await sleep(1_500);
 
   assert.equal(database.docs.size, 0);
   assert.equal(events.at(-1), 'active');

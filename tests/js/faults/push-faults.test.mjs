@@ -274,8 +274,9 @@ for (const { cause, status, body, extraEvents = [] } of [
     cause: 'the server has an internal error',
     status: 500,
     body: { error: 'internal_server_error', reason: 'No DB shards could be opened.' },
-    // The plugin tries further documents after the first, whose failure it reports at once.
-    extraEvents: ['paused with error', 'active'],
+    // The plugin tries further documents after the first, whose failure it reports at once. It
+    // reports again when they have all failed for a few seconds.
+    extraEvents: ['paused with error', 'active', 'paused with error'],
   },
 ]) {
   testParity(

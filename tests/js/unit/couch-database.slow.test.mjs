@@ -98,7 +98,7 @@ test('concurrent callers share one probe, which tells a refusal from an outage',
   for (const [status, result] of Object.entries(resultByStatus)) {
     couch.faults.add({ when: {}, action: faults.status(Number(status)) });
     assert.deepEqual(
-      await Promise.all([remote.server.health.probe(), remote.server.health.probe()]),
+      await Promise.all([remote.server.liveness.probe(), remote.server.liveness.probe()]),
       [result, result],
     );
   }
@@ -113,7 +113,7 @@ test('takes the round trip from the fastest response', async (t) => {
 
   for (const delayMs of [2_000, 100, 2_000]) {
     couch.faults.add({ when: {}, action: faults.delay(delayMs) });
-    await remote.server.health.probe();
+    await remote.server.liveness.probe();
     estimates.push(remote.server.transport.roundTripMs);
   }
 

@@ -100,10 +100,15 @@ test('another replication waits for attachments, and reports no outage', async (
   allowOneConnection(t);
   const { remote, other } = await setup(t);
   const onOutage = t.mock.fn();
-  other.outages.setListener(onOutage);
+  const watching = new AbortController();
+  const { liveness, stallTimeoutMs } = other.server;
+  const listeners = { onFailing: onOutage, onTrying() {}, onRecovered() {} };
+  liveness.clock.watch({ role: 'source', backoff: undefined, ...listeners }, t.signal);
   const { body } = await startDownload(remote);
 
-  assert.deepEqual(await other.rejectOnOutage(postDiff(other), t.signal), {});
+  void liveness.watchForSilence(stallTimeoutMs, watching.signal);
+  assert.deepEqual(await postDiff(other), {});
+  watching.abort();
 
   assert.equal(await body, PHOTO);
   assert.equal(onOutage.mock.callCount(), 0);
@@ -135,7 +140,7 @@ test('later attachments do not keep a request alive', async (t) => {
   const { couch, remote } = await setup(t);
   couch.faults.add({ when: { path: /_revs_diff/ }, action: faults.hang() });
   const diff = postDiff(remote);
-  await remote.server.health.probe();
+  await remote.server.liveness.probe();
 
   await assertStallsDuring(diff, await startDownload(remote));
 });

@@ -5,12 +5,12 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { FastSyncError } from '../../../js/core/errors.js';
 import { classifyError } from '../../../js/http/error-classes.js';
-import { backoffDelay, parseRetryAfter } from '../../../js/http/retry-delays.js';
+import { parseRetryAfter } from '../../../js/http/retry-after.js';
 
 /** @import { ErrorCode } from '../../../js/public-types.js' */
 
 const FIXTURE_URL = new URL('../../fixtures/retry-policy.json', import.meta.url);
-const { classification, backoff, retryAfter } = JSON.parse(readFileSync(FIXTURE_URL, 'utf8'));
+const { classification, retryAfter } = JSON.parse(readFileSync(FIXTURE_URL, 'utf8'));
 
 test('classifies errors by code and status', () => {
   assert.ok(classification.length > 0);
@@ -18,15 +18,6 @@ test('classifies errors by code and status', () => {
     const code = /** @type {ErrorCode} */ (`fast_sync_${testCase.kind}`);
     const error = new FastSyncError('simulated failure', { code, status: testCase.status });
     assert.deepEqual({ ...testCase, class: classifyError(error) }, testCase);
-  }
-});
-
-test('doubles the backoff up to its maximum', () => {
-  assert.ok(backoff.length > 0);
-  for (const testCase of backoff) {
-    const { failures, initialMs, maxMs } = testCase;
-    const delayMs = backoffDelay(failures, { initialMs, maxMs });
-    assert.deepEqual({ ...testCase, delayMs }, testCase);
   }
 });
 

@@ -164,7 +164,7 @@ export class AttachmentDownload {
       return received;
     } catch (error) {
       const mayBeWrongPath = responseStatusOf(error) === 400 || responseStatusOf(error) === 404;
-      if (mayBeWrongPath && !(await this.#options.source.health.isRefusing())) return undefined;
+      if (mayBeWrongPath && !(await this.#options.source.isRefusing())) return undefined;
       throw error;
     }
   }

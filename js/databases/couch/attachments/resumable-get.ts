@@ -80,7 +80,7 @@ export class ResumableGet {
 
   async #mayBeCausedByRange(error: unknown): Promise<boolean> {
     const { source, planned } = this.#context;
-    return !planned.signal.aborted && !hasStatus(error, 429) && source.health.isResponding();
+    return !planned.signal.aborted && !hasStatus(error, 429) && source.liveness.isResponding();
   }
 
   /** @param start - The bytes that need not be sent again. The server may ignore that. */

@@ -3,14 +3,13 @@
 // The first page is small. It delivers the first rows early, and shows how many follow and whether
 // responses can be cut off. From CouchDB, a backlog is then read in pages that are as large as the
 // memory limit allows. If such a large page fails, ordinary ones take over.
-import { type FailedTry, retry } from '../../../http/retry.js';
 import type { ChangesResponse } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
 import type { FeedOptions } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import type { ChangeBuffer } from './change-buffer.js';
 import type { FeedClient, FeedRequest } from './feed-client.js';
-import { type FeedRetrier, firstTry } from './feed-retrier.js';
+import type { FeedRetrier } from './feed-retrier.js';
 import type { PageSizer } from './page-sizer.js';
 import { RepeatedStart } from './repeated-start.js';
 import type { RowReceiver } from './row-receiver.js';
@@ -90,7 +89,7 @@ export class BacklogReader {
    * changes that are made in that time.
    */
   async #tryLargePage(page: PageRequest): Promise<void> {
-    const { buffer, retrier } = this.#options;
+    const { source, buffer, retrier } = this.#options;
     const countBefore = buffer.totalCount;
     try {
       const { results, lastSeq, pending } = await this.#fetch(page);
@@ -100,7 +99,8 @@ export class BacklogReader {
       if (isEmpty) buffer.setPendingOnServer(null);
       else if (pending !== null) buffer.setPendingOnServer(pending);
     } catch (error) {
-      await retrier.prepareRetry('largePage', firstTry(error));
+      retrier.prepareReplacement(error);
+      source.capabilities.disable('largePages');
     } finally {
       this.#repeatedStart?.endResponse();
     }
@@ -109,19 +109,12 @@ export class BacklogReader {
   /** The rows of a truncated response are kept, and the next try continues after them. */
   #readPageWithRetries(): Promise<void> {
     const { buffer, retrier } = this.#options;
-    let rowCount = buffer.totalCount;
-    let triesBeforeProgress = 0;
-    const prepareRetry = (failedTry: FailedTry) => {
-      if (buffer.totalCount > rowCount) {
-        rowCount = buffer.totalCount;
-        triesBeforeProgress = failedTry.tries - 1;
-        // A large page would be truncated too.
-        this.#firstPage = undefined;
-      }
-      const tries = failedTry.tries - triesBeforeProgress;
-      return retrier.prepareRetry('page', { ...failedTry, tries });
-    };
-    return retry(() => this.#readPage(), prepareRetry);
+    const countBefore = buffer.totalCount;
+    return retrier.run('page', () => {
+      // A large page would be truncated too.
+      if (buffer.totalCount > countBefore) this.#firstPage = undefined;
+      return this.#readPage();
+    });
   }
 
   async #readPage(): Promise<void> {

@@ -38,7 +38,7 @@ export class CouchChangesReader implements ChangesReader {
     const timeouts = new FeedTimeouts(source, changesOptions, isFiltered);
     const client = new FeedClient(options, timeouts);
     const pollRequested = new Notifier();
-    const retrier = new FeedRetrier({ ...options, sizer, timeouts, pollRequested });
+    const retrier = new FeedRetrier({ ...options, buffer, sizer, timeouts, pollRequested });
     const onAdded = () => this.#updated.notifyAll();
     const receiver = new RowReceiver({ ...options, buffer, sizer, onAdded });
     this.#options = options;

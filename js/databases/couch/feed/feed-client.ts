@@ -101,7 +101,7 @@ export class FeedClient {
   #recordFailure({ isLongPoll, signal }: FeedRequest, error: unknown): void {
     const wasOutage = !signal?.aborted && mayBeOutage(error);
     this.#interruption = { wasOutage: wasOutage || Boolean(this.#interruption?.wasOutage) };
-    if (wasOutage) this.#options.source.outages.recordInterruption();
+    if (wasOutage) this.#options.source.liveness.recordInterruption();
     if (isLongPoll && isTimeout(error)) this.#timeouts.recordLongPollTimeout();
   }
 
@@ -152,6 +152,7 @@ export class FeedClient {
         // A `fetch` that ignores the signal keeps delivering rows that have been requested again.
         if (signal.aborted) return;
         if (!rows.every(isRawFeedRow)) throw badShapeError(this.#context, 'a row has no `changes`');
+        this.#options.source.liveness.clock.recordSuccess('feed');
         request.onRows(rows);
         this.#options.stats.recordBytesReceived(textLength);
       },

@@ -1,18 +1,37 @@
-// Applies the rule in `failure-rule.ts`: adjusts the next request for a feed, and delays it. If a
-// page with PouchDB's request has timed out, the rule only applies if a probe shows that the server
-// is up.
+// Applies the rule of http/retry.ts to a changes feed, and changes the request between its tries:
+// it shrinks, falls back to PouchDB's request, and is then halved. So a feed only fails once the
+// request that PouchDB would send has failed too, unless the server rejects the login or asks for a
+// long delay.
 import { hasStatus } from '../../../core/errors.js';
-import { isTimeout } from '../../../http/error-classes.js';
-import { type FailedTry, mayBeRateLimited } from '../../../http/retry.js';
+import {
+  isNetworkError,
+  isPermanent,
+  isThrottled,
+  isTimeout,
+} from '../../../http/error-classes.js';
+import { type FailedTry, withRetries } from '../../../http/retry.js';
 import type { Notifier } from '../../../util/async.js';
 import type { FeedOptions } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
-import { chooseStep, delayMsAfter, type RequestKind } from './failure-rule.js';
+import type { ChangeBuffer } from './change-buffer.js';
 import type { FeedTimeouts } from './feed-timeouts.js';
 import type { PageSizer } from './page-sizer.js';
 
+/** Pages are read until a feed has caught up, and polls after that. */
+type RequestKind = 'page' | 'poll';
+
+/** A feed that has caught up has no work to lose, and the app waits to hear of an outage. */
+const MAX_TRIES = { page: 4, poll: 1 };
+
+/** A network error may be a 429 without CORS headers, which smaller pages would make worse. */
+const TRIES_BEFORE_HALVING = 3;
+
+/** A server that throttles gets more tries, because small pages mean more requests. */
+const THROTTLED_TRIES_BEFORE_FALLBACK = 5;
+
 interface FeedRetrierOptions extends Pick<FeedOptions, 'login' | 'log' | 'signal'> {
   source: Server;
+  buffer: ChangeBuffer;
   sizer: PageSizer;
   timeouts: FeedTimeouts;
   /** Is notified to end the delay before a retry. */
@@ -21,63 +40,80 @@ interface FeedRetrierOptions extends Pick<FeedOptions, 'login' | 'log' | 'signal
 
 export class FeedRetrier {
   readonly #options: FeedRetrierOptions;
+  /** Counts as the first try of the next request, which therefore waits. */
+  #throttling: { error: unknown } | undefined;
 
   constructor(options: FeedRetrierOptions) {
     this.#options = options;
   }
 
   /**
-   * Resolves when the next request may be sent.
+   * Runs `request` until it succeeds. The rows of a truncated response count as progress.
+   *
+   * @throws The error of the last try.
+   */
+  run<T>(kind: RequestKind, request: () => Promise<T>): Promise<T> {
+    const { source, buffer, pollRequested, log, signal } = this.#options;
+    let rowCount = 0;
+    const countedRequest = () => {
+      const throttling = this.#throttling;
+      this.#throttling = undefined;
+      rowCount = buffer.totalCount;
+      return throttling ? Promise.reject(throttling.error) : request();
+    };
+    return withRetries(countedRequest, {
+      kind: 'feed',
+      maxTriesOf: (error) =>
+        isThrottled(error) || isPermanent(error) ? undefined : MAX_TRIES[kind],
+      hasProgressed: () => buffer.totalCount > rowCount,
+      adapt: (failedTry) => this.#adapt(kind, failedTry),
+      retryRequested: pollRequested,
+      liveness: source.liveness,
+      log,
+      signal,
+    });
+  }
+
+  /**
+   * Call this if a large page or a long poll has failed. A page or a poll takes its place.
    *
    * @throws The error, if the feed has failed.
    */
-  async prepareRetry(kind: RequestKind, failedTry: FailedTry): Promise<void> {
-    const { error, tries } = failedTry;
-    const { source, login, sizer, timeouts, pollRequested, log, signal } = this.#options;
-    if (signal.aborted || (login && !login.isAccepted)) throw error;
-    // Later attempts avoid large pages too, unless the failure has nothing to do with the size.
-    if (kind === 'largePage' && !hasStatus(error, 401)) source.capabilities.disable('largePages');
-    const wasBuiltin = this.#isBuiltin(kind);
-    // PouchDB has no timeout, so it would have waited for a server that is only slow.
-    if (kind === 'page' && wasBuiltin && isTimeout(error)) {
-      if (!(await source.health.isResponding())) throw error;
-      timeouts.extendForPages();
-    }
-
-    const isLimited = mayBeRateLimited(failedTry, source.outages);
-    const failure = { kind, error, tries, wasBuiltin, mayBeRateLimited: isLimited };
-    switch (chooseStep(failure)) {
-      case 'repeat':
-        break;
-      case 'shrink':
-        sizer.shrink();
-        break;
-      case 'fallBack':
-        if (!sizer.hasFallenBack)
-          log.warn("Falling back to PouchDB's requests for the changes feed", error);
-        sizer.fallBack();
-        break;
-      case 'halve':
-        sizer.halve();
-        break;
-      case 'fail':
-        throw error;
-    }
-
-    const delayMs = delayMsAfter(failure);
-    log.debug(`Retrying a page of changes in ${delayMs} ms`, error);
-    if (delayMs > 0) await pollRequested.wait(signal, delayMs);
+  prepareReplacement(error: unknown): void {
+    this.#throwIfFinal(error);
+    if (isThrottled(error)) this.#throttling = { error };
   }
 
-  /** A poll has no parameter that PouchDB's live feed lacks. A page has, until it falls back. */
-  #isBuiltin(kind: RequestKind): boolean {
-    const { hasFallenBack, isLargerThanBuiltin } = this.#options.sizer;
-    const hasBuiltinParams = kind === 'poll' || hasFallenBack;
-    return hasBuiltinParams && !isLargerThanBuiltin;
+  async #adapt(kind: RequestKind, { error, tries, isLast }: FailedTry): Promise<boolean> {
+    const { source, sizer, timeouts, log } = this.#options;
+    this.#throwIfFinal(error);
+    // A poll has no parameter that PouchDB's live feed lacks. A page has, until it falls back.
+    const wasBuiltin = (kind === 'poll' || sizer.hasFallenBack) && !sizer.isLargerThanBuiltin;
+    const isWaitedOut = wasBuiltin || (!isLast && tries < THROTTLED_TRIES_BEFORE_FALLBACK);
+    if (isThrottled(error) && isWaitedOut) return false;
+    if (wasBuiltin) {
+      // PouchDB has no timeout, so it would have waited for a server that is only slow.
+      if (kind === 'page' && isTimeout(error)) {
+        if (!(await source.liveness.isResponding())) throw error;
+        timeouts.extendForPages();
+      }
+      if (!isNetworkError(error) || tries >= TRIES_BEFORE_HALVING) sizer.halve();
+      return false;
+    }
+    // One failure may be a closed connection.
+    if (tries === 1 && !isLast && !isTimeout(error)) {
+      sizer.shrink();
+      return false;
+    }
+    if (!sizer.hasFallenBack)
+      log.warn("Falling back to PouchDB's requests for the changes feed", error);
+    sizer.fallBack();
+    return true;
   }
-}
 
-/** Describes the failure of a request that is only tried once. */
-export function firstTry(error: unknown): FailedTry {
-  return { error, tries: 1, firstFailureAt: performance.now() };
+  /** After a 401, any other request would count as another failed login. */
+  #throwIfFinal(error: unknown): void {
+    const { login, signal } = this.#options;
+    if (signal.aborted || (login && !login.isAccepted) || hasStatus(error, 401)) throw error;
+  }
 }

@@ -58,11 +58,9 @@ export class FeedTimeouts {
     this.#isFiltered = isFiltered;
   }
 
-  /** An app sets `timeout` for a slow gateway, so a page may take at least that long. */
   get pageMs(): number {
     const filterFactor = this.#isFiltered ? FILTERED_FEED_TIMEOUT_FACTOR : 1;
-    const ownTimeoutMs = this.#source.stallTimeoutMs * filterFactor * this.#factor;
-    return Math.max(ownTimeoutMs, this.#changesOptions.timeout || 0);
+    return this.#source.stallTimeoutMs * filterFactor * this.#factor;
   }
 
   get longPollMs(): number {

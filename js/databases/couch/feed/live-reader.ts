@@ -4,7 +4,6 @@
 // asks for heartbeats. If they stop, or a long poll fails in any other way, a normal request
 // follows, which the server responds to at once. The feed only fails if that fails too.
 import { nextPollDelayMs, stopPolling, tryAcquireSlot } from '../../../http/longpoll-slots.js';
-import { retry } from '../../../http/retry.js';
 import { type ChangesResponse, parseChangesResponse } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
 import { type Notifier, onAbort, throwIfAborted } from '../../../util/async.js';
@@ -13,7 +12,7 @@ import type { FeedOptions } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import type { ChangeBuffer } from './change-buffer.js';
 import type { FeedClient, FeedRequest } from './feed-client.js';
-import { type FeedRetrier, firstTry } from './feed-retrier.js';
+import type { FeedRetrier } from './feed-retrier.js';
 import type { PageSizer } from './page-sizer.js';
 import type { RowReceiver } from './row-receiver.js';
 
@@ -96,7 +95,7 @@ export class LiveReader {
       // A proxy may end a long poll with a response of its own, which parses to `undefined`.
       return parseChangesResponse(await this.#send({ isLongPoll: true, signal: longPoll.signal }));
     } catch (error) {
-      if (!longPoll.signal.aborted) await retrier.prepareRetry('longPoll', firstTry(error));
+      if (!longPoll.signal.aborted) retrier.prepareReplacement(error);
       return undefined;
     } finally {
       this.#longPoll = undefined;
@@ -108,11 +107,7 @@ export class LiveReader {
   /** Requests the changes that exist now, without waiting for any. */
   async #poll(): Promise<ChangesResponse> {
     const { client, retrier } = this.#options;
-    const body = await retry(
-      () => this.#send(),
-      (failedTry) => retrier.prepareRetry('poll', failedTry),
-    );
-    return client.parse(body);
+    return client.parse(await retrier.run('poll', () => this.#send()));
   }
 
   async #send(longPoll?: Pick<FeedRequest, 'isLongPoll' | 'signal'>): Promise<unknown> {

@@ -1,5 +1,5 @@
 // Chooses the number of rows to request from a server's changes feed. Pages grow while requests
-// succeed. `failure-rule.ts` decides when they get smaller.
+// succeed. `feed-retrier.ts` decides when they get smaller.
 //
 // A server may search for a long time to fill a filtered page, and a proxy may hold back its rows
 // until then. So those pages start at PouchDB's size, and only grow as far as the search is fast.

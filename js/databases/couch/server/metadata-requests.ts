@@ -3,8 +3,10 @@ import type { Log } from '../../../core/log.js';
 import { readText, responseError } from '../../../http/body.js';
 import type { HttpClient } from '../../../http/client.js';
 import { isThrottled } from '../../../http/error-classes.js';
+import type { Health } from '../../../http/liveness.js';
 import { withRetries } from '../../../http/retry.js';
 import { createHeadersLike, type HttpResponse, type RequestSettings } from '../../../http/types.js';
+import { documentPath } from '../../../protocol/paths.js';
 import { createChildController, sleep } from '../../../util/async.js';
 import { adapterHeadersOf, type Endpoint } from '../../common/private-adapter.js';
 
@@ -14,12 +16,44 @@ export const OPTIONAL_RETRY_MS = 2_000;
 export class MetadataRequests {
   readonly #client: HttpClient;
   readonly #endpoint: Endpoint;
+  readonly #skipsSetup: boolean;
   readonly #log: Log;
+  /** The database once `GET /db` has worked. Until then a checkpoint, which PouchDB reads too. */
+  #probeUrl: string | undefined;
 
-  constructor(client: HttpClient, endpoint: Endpoint, log: Log) {
+  /** @param skipsSetup - The adapter's option `skip_setup`. */
+  constructor(client: HttpClient, endpoint: Endpoint, skipsSetup: boolean, log: Log) {
     this.#client = client;
     this.#endpoint = endpoint;
+    this.#skipsSetup = skipsSetup;
     this.#log = log;
+  }
+
+  /** With `skip_setup`, a gateway may forbid `GET /db`, and still accept documents. */
+  get canDetectRefusal(): boolean {
+    return this.#probeUrl !== undefined || !this.#skipsSetup;
+  }
+
+  /** Call this when `GET /db` has worked. */
+  recordInfo(): void {
+    this.#probeUrl = this.#endpoint.baseUrl;
+  }
+
+  /** Call this when a checkpoint is read. */
+  recordCheckpointId(id: string): void {
+    this.#probeUrl ??= this.#endpoint.baseUrl + documentPath(id);
+  }
+
+  /** @throws if there is no response. */
+  async sendProbe(): Promise<Health> {
+    const { baseUrl } = this.#endpoint;
+    const url = this.#probeUrl ?? baseUrl;
+    const { status } = await this.get(url, { operation: 'Checking the server', isOptional: true });
+    if (status >= 500) return 'down';
+    const isAbsentCheckpoint = status === 404 && url !== baseUrl;
+    // A rate limit lets other requests pass.
+    const isRefusal = status >= 400 && status !== 429 && !isAbsentCheckpoint;
+    return isRefusal && this.canDetectRefusal ? 'refusing' : 'responding';
   }
 
   /** Sends one request, and returns the response whatever its status. */
@@ -45,7 +79,9 @@ export class MetadataRequests {
         url,
       });
     };
-    return withRetries(request, { signal, log: this.#log, outages: this.#client.outages });
+    // The app need not hear of a request that the replication can do without.
+    const liveness = settings.isOptional ? undefined : this.#client.liveness;
+    return withRetries(request, { kind: 'info', signal, log: this.#log, liveness });
   }
 
   /** Sends a GET that the replication can do without, and retries it for at most `retryMs`. */

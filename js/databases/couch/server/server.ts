@@ -7,9 +7,9 @@ import type { StatsCollector } from '../../../core/stats.js';
 import { hasTrapped } from '../../../engine/trap-guard.js';
 import { parseJsonResponse, readText } from '../../../http/body.js';
 import { HttpClient } from '../../../http/client.js';
+import { Liveness } from '../../../http/liveness.js';
 import { usesBasicAuth } from '../../../http/lockout-guard.js';
 import { expectParallelRequests } from '../../../http/node-agent.js';
-import type { OutageDetector } from '../../../http/outage-detector.js';
 import type { EarlyResults } from '../../../http/results-parser.js';
 import { markConnectionsStale } from '../../../http/stale-connections.js';
 import { Transport } from '../../../http/transport.js';
@@ -38,7 +38,6 @@ import { SharedDownloads } from '../attachments/shared-downloads.js';
 import { findBypassedCode } from './bypassed-code.js';
 import { type Capabilities, capabilitiesOf } from './capabilities.js';
 import { explainError } from './explain-error.js';
-import { HealthProbe } from './health-probe.js';
 import { Identity } from './identity.js';
 import { InfoCache } from './info-cache.js';
 import { MetadataRequests } from './metadata-requests.js';
@@ -73,7 +72,8 @@ export class Server {
   readonly baseUrl: string;
   readonly log: Log;
   readonly capabilities: Capabilities;
-  readonly health: HealthProbe;
+  readonly liveness: Liveness;
+  readonly metadata: MetadataRequests;
   readonly info: InfoCache;
   readonly identity: Identity;
   readonly partialDownloads: PartialDownloads;
@@ -103,12 +103,14 @@ export class Server {
       nodeFetch,
       pluginOptions.transparentFetch,
     );
+    const sendProbe = () => this.metadata.sendProbe();
+    this.liveness = new Liveness({ databaseUrl: baseUrl, sendProbe, log });
     this.#client = new HttpClient({
       databaseUrl: baseUrl,
       transport: this.#transport,
       stats,
       stallTimeoutMs: pluginOptions.stallTimeout ?? DEFAULT_STALL_TIMEOUT_MS,
-      probe: () => this.health.probe(),
+      liveness: this.liveness,
       onSuccess: (url, response) => this.#onSuccess(url, response),
     });
     this.adapter = createPrivateAdapter(
@@ -117,9 +119,9 @@ export class Server {
       (url, init) => this.identity.earlierResponseTo(url) ?? this.#client.fetch(url, init),
     );
 
-    const requests = new MetadataRequests(this.#client, endpoint, log);
     const skipsSetup = Boolean(origin.options.skip_setup);
-    this.health = new HealthProbe({ baseUrl, skipsSetup, requests, outages: this.outages, log });
+    const requests = new MetadataRequests(this.#client, endpoint, skipsSetup, log);
+    this.metadata = requests;
     this.info = new InfoCache({
       pouch,
       endpoint,
@@ -129,7 +131,7 @@ export class Server {
       requests,
       capabilities: this.capabilities,
       onInfo: (info) => {
-        if (info.update_seq !== undefined) this.health.recordInfo();
+        if (info.update_seq !== undefined) requests.recordInfo();
         onInfo(info);
       },
       log,
@@ -158,10 +160,6 @@ export class Server {
   /** How long a request that has timed out may still deliver its response. */
   get abortGraceMs(): number {
     return this.#client.abortGraceMs;
-  }
-
-  get outages(): OutageDetector {
-    return this.#client.outages;
   }
 
   /** The number of responses with status 202. See write-quorum.ts. */
@@ -198,6 +196,11 @@ export class Server {
   assertUsable(): void {
     const reason = this.whyUnusable;
     if (reason) throw new RestartRequiredError(reason);
+  }
+
+  /** Whether a small request without documents gets a 4xx status, as after a token has expired. */
+  async isRefusing(): Promise<boolean> {
+    return this.metadata.canDetectRefusal && (await this.liveness.probe()) === 'refusing';
   }
 
   /** Call this before the first request, if parallel ones will follow it. */
@@ -247,7 +250,7 @@ export class Server {
       return json;
     } catch (error) {
       // The database may have been deleted, and may be restored before the request is retried.
-      if (request.isUpload && hasStatus(error, 404)) this.outages.recordInterruption();
+      if (request.isUpload && hasStatus(error, 404)) this.liveness.recordInterruption();
       throw error;
     }
   }

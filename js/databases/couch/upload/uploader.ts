@@ -5,7 +5,7 @@
 import { isDenial, RestartRequiredError } from '../../../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
 import { isPermanent } from '../../../http/error-classes.js';
-import { retryAfterOf } from '../../../http/retry-delays.js';
+import { retryAfterOf } from '../../../http/retry-after.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
 import type { DiffFunction } from '../../../protocol/diff-result.js';
 import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
@@ -96,8 +96,8 @@ export class Uploader {
   async #mayOriginalsSucceed(error: unknown): Promise<boolean> {
     if (error instanceof RestartRequiredError || retryAfterOf(error) !== undefined) return false;
     // This includes a 412 for a stub.
-    if (isPermanent(error)) return !(await this.#target.health.isRefusing());
-    return this.#target.health.isResponding();
+    if (isPermanent(error)) return !(await this.#target.isRefusing());
+    return this.#target.liveness.isResponding();
   }
 
   async #runJob(docs: Doc[], upload: Upload): Promise<void> {
@@ -123,7 +123,7 @@ export class Uploader {
 
   async #send(job: Job<Doc>, request: PlannedRequest<Doc>, upload: Upload): Promise<void> {
     const { tally, stubCopies, retriedDocs } = upload;
-    const { failureCount } = this.#target.outages;
+    const { failureCount } = this.#target.liveness;
     const docs = request.items;
     const rejections = await this.#postBulkDocs(job, request, upload);
     const rejectedDocs = selectRejected(docs, rejections);
