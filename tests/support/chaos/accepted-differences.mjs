@@ -5,14 +5,23 @@ import { MAINTENANCE_RETRY_AFTER_MS } from './gateway.mjs';
 
 /** The default of the `stallTimeout` option. */
 const STALL_TIMEOUT_MS = 20_000;
+/** The status counts the pending uploads when a push starts, is under way, and has caught up. */
+const STATUS_COUNTS = 3;
+
+/**
+ * @typedef {object} Case
+ * @property {any} scenario
+ * @property {string} respect
+ * @property {import('./measurement.mjs').Measures} plugin
+ * @property {import('./measurement.mjs').Measures} builtin
+ */
 
 /**
  * @typedef {object} AcceptedDifference
  * @property {string} difference
  * @property {string} reason
  * @property {string[]} respects The kinds of violations that it can excuse. See comparison.mjs.
- * @property {(scenario: any, respect: string) => number} getAllowance Returns what is added to the
- *   limit.
+ * @property {(input: Case) => number} getAllowance Returns what is added to the limit.
  */
 
 /** @type {AcceptedDifference[]} */
@@ -21,8 +30,8 @@ export const ACCEPTED_DIFFERENCES = [
     difference: 'Work pauses for as long as responses with `Retry-After` ask',
     reason: 'The server needs the pause. PouchDB ignores the header',
     respects: ['first-document-later', 'last-document-later', 'resumes-later'],
-    getAllowance({ steps }, respect) {
-      const maintenance = steps.find(({ fault }) => fault === 'maintenance');
+    getAllowance({ scenario, respect }) {
+      const maintenance = scenario.steps.find(({ fault }) => fault === 'maintenance');
       if (!maintenance) return 0;
       // The time until work resumes only counts from the end of the fault.
       const faultMs = respect === 'resumes-later' ? 0 : maintenance.durationMs;
@@ -34,7 +43,29 @@ export const ACCEPTED_DIFFERENCES = [
       'A request that gets no response within `stallTimeout` and `timeout` is sent again, and can fail a replication without `retry`',
     reason: 'It looks like a dead connection, on which PouchDB waits forever',
     respects: ['fails', 'more-requests', 'uploads-more', 'searches-more'],
-    getAllowance: (scenario) => (holdsBeyondTimeout(scenario) ? Infinity : 0),
+    getAllowance: ({ scenario }) => (holdsBeyondTimeout(scenario) ? Infinity : 0),
+  },
+  {
+    difference:
+      'A call that cannot read its checkpoint has already downloaded documents, which it discards',
+    reason: 'Starting from the local checkpoint saves a healthy call two or three round trips',
+    respects: ['downloads-more', 'searches-more'],
+    getAllowance({ scenario, respect, plugin, builtin }) {
+      if (!scenario.steps.some(({ endpoint }) => endpoint === '_local')) return 0;
+      const backlog =
+        respect === 'downloads-more' ? builtin.downloadedBytes : builtin.searchedChanges;
+      return plugin.calls * backlog;
+    },
+  },
+  {
+    difference: 'If the app observes the status, pending changes are read a few more times',
+    reason: 'They have to be counted. PouchDB has no status',
+    respects: ['more-local-operations'],
+    getAllowance({ scenario: { steps } }) {
+      if (!steps.some(({ observesStatus }) => observesStatus)) return 0;
+      const imports = steps.filter(({ type, writer }) => type === 'import' && writer !== 'server');
+      return STATUS_COUNTS * imports.reduce((sum, { count }) => sum + count, 0);
+    },
   },
 ];
 

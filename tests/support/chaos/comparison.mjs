@@ -44,12 +44,12 @@ export function compare(plugin, builtin, scenario) {
       ...getTimeLimits(plugin, builtin, scenario),
       ...getCostLimits(plugin, builtin, scenario),
     );
-  const exceeded = limits
-    .filter(({ kind, measure, limit }) => plugin[measure] > limit + getAllowance(kind, scenario))
-    .map(({ kind, measure }) => ({
-      kind,
-      detail: `${measure} is ${plugin[measure]}, and ${builtin[measure]} with the built-in replicator`,
-    }));
+  const isExceeded = ({ kind, measure, limit }) =>
+    plugin[measure] > limit + getAllowance({ scenario, respect: kind, plugin, builtin });
+  const exceeded = limits.filter(isExceeded).map(({ kind, measure }) => ({
+    kind,
+    detail: `${measure} is ${plugin[measure]}, and ${builtin[measure]} with the built-in replicator`,
+  }));
   return [...compareData(plugin, builtin), ...exceeded];
 }
 
@@ -155,13 +155,12 @@ function hasEscapedFault({ faultMs }, { steps }, untilMs = Infinity) {
   return duringSync.some(({ durationMs }) => durationMs) && !(faultMs < untilMs);
 }
 
-/**
- * @param {string} kind
- * @param {any} scenario
- */
-function getAllowance(kind, scenario) {
-  const differences = ACCEPTED_DIFFERENCES.filter(({ respects }) => respects.includes(kind));
-  return differences.reduce((sum, difference) => sum + difference.getAllowance(scenario, kind), 0);
+/** @param {import('./accepted-differences.mjs').Case} input */
+function getAllowance(input) {
+  const differences = ACCEPTED_DIFFERENCES.filter(({ respects }) =>
+    respects.includes(input.respect),
+  );
+  return differences.reduce((sum, difference) => sum + difference.getAllowance(input), 0);
 }
 
 /**

@@ -15,7 +15,8 @@ import { DATABASE_NAMES } from './scenario.mjs';
  * @property {string[]} missingIds The documents that one side still lacks.
  * @property {string[]} finalData The server's leaves at the end.
  * @property {string[]} states Every state of a watched document that either database has had.
- * @property {number} failedCalls The calls that have ended with an error.
+ * @property {number} calls The calls of `sync()` or `replicate()`.
+ * @property {number} failedCalls Those that have ended with an error.
  * @property {number} [firstPushMs] When the first revision arrived on the server.
  * @property {number} [firstPullMs] When the first revision arrived on the device.
  * @property {number} [lastMs] When the last revision arrived.
@@ -44,13 +45,15 @@ const [MAIN_DATABASE] = DATABASE_NAMES;
 const TAIL_MS = 15_000;
 /** Without faults, a sync that transfers nothing for this long counts as stuck. */
 const STUCK_MS = 90_000;
+/** How often the app checks whether it has to call `sync()` again. It is below the margins. */
+const CALL_INTERVAL_MS = 4000;
 
 export class Measurement {
   #server;
   #device;
   #startedAt = performance.now();
   #initialCosts;
-  #counts = { failedCalls: 0, requests: 0, failedRequests: 0, localOperations: 0 };
+  #counts = { calls: 0, failedCalls: 0, requests: 0, failedRequests: 0, localOperations: 0 };
   /** @type {Partial<Measures>} */
   #times = { silentMs: 0 };
   /** @type {Set<string>} */
@@ -94,18 +97,20 @@ export class Measurement {
   }
 
   /**
-   * Starts a replication. If it has ended while documents are missing, the app calls it again, at
-   * the interval of its longest backoff.
+   * Starts a replication, and calls it again whenever it has ended with work left.
    *
    * @param {any} step
    */
   async replicate(step) {
     this.stopCalling();
     await this.#call(step);
+    // Each status has to count the pending uploads, which the built-in replicator does not offer.
+    const repetition = { ...step, observesStatus: false };
     this.#callTimer = setInterval(async () => {
       if (this.#session.isRunning) return;
-      if (step.mode === 'live' || (await this.#findMissing()).length > 0) await this.#call(step);
-    }, step.maxBackoffMs);
+      if (step.mode === 'live' || (await this.#findMissing()).length > 0)
+        await this.#call(repetition);
+    }, CALL_INTERVAL_MS);
   }
 
   stopCalling() {
@@ -115,6 +120,7 @@ export class Measurement {
 
   /** @param {any} step */
   async #call(step) {
+    this.#counts.calls += 1;
     this.#session = await this.#device.replicate({ ...step, isMeasured: true });
     const { replication } = this.#session;
     const hasStatus = step.observesStatus && this.#device.app.plugin;
@@ -212,12 +218,12 @@ export class Measurement {
     const { local } = this.#device;
     const previousSeq = local.lastSeq;
     const { lastSeq } = await local.feed();
+    for (const id of new Set(docs.map(({ _id }) => _id).filter(isWatched)))
+      this.#recordState('device', id, await local.leafDocs(id));
     if (!isReplicated || lastSeq === previousSeq) return;
     this.#times.firstPullMs ??= this.#now;
     this.#times.lastMs = this.#now;
     this.#recordWork('pull');
-    for (const id of new Set(docs.map(({ _id }) => _id).filter(isWatched)))
-      this.#recordState('device', id, await local.leafDocs(id));
   }
 
   /**

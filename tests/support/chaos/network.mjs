@@ -70,6 +70,8 @@ export class Network {
     clientEnd.onWrite = (byteCount) => {
       this.#bytes.down += byteCount;
     };
+    // An aborted request is not sent to its end.
+    client.on('close', () => clientEnd.destroy());
     this.#sockets.add(server);
     server.on('close', () => this.#sockets.delete(server));
     this.#server.emit('connection', server);

@@ -163,7 +163,7 @@ const autosave = episode({ writer, intervalMs: fc.constantFrom(1000, 300) }, (fi
 
 /** Others write what a filter leaves out, and then the user returns to the tab a few times. */
 const tabSwitches = fc.constant([
-  { type: 'import', writer: 'server', prefix: FOREIGN_PREFIX, count: 400, textBytes: 10 },
+  { type: 'import', writer: 'server', prefix: FOREIGN_PREFIX, count: 500, textBytes: 10 },
   ...[1, 2, 3, 4, 5].map((index) => ({ type: 'showTab', afterMs: index * 4000 })),
 ]);
 
@@ -231,6 +231,21 @@ const cancelDuringFailure = episode({ afterMs: fc.constantFrom(3000, 6000) }, ({
   { type: 'replicate', afterMs: 20_000 },
 ]);
 
+const continuousTyping = episode({ intervalMs: fc.constantFrom(500, 100, 250) }, (fields) => [
+  { type: 'autosave', writer: 0, id: 'letter', count: 60, ...fields },
+]);
+
+const manyNotes = fc.constant([{ type: 'import', writer: 'server', count: 400, textBytes: 200 }]);
+
+/** A gateway holds the requests for documents for minutes, until its index is current. */
+const indexing = fc.constant(
+  ['_changes', '_revs_diff', '_bulk'].map((each) => ({
+    type: 'holdRequests',
+    endpoint: each,
+    durationMs: 320_000,
+  })),
+);
+
 const actionBefore = weighted(
   [4, resolvedConflicts],
   [3, renamedFile],
@@ -250,33 +265,91 @@ const actionDuring = weighted(
 );
 
 /**
- * Generates nothing, or with the given probability an episode at one of the times.
+ * Generates an episode at one of the times.
  *
- * @param {number} percent
  * @param {fc.Arbitrary<any[]>} episodes
  * @param {number[]} times In milliseconds since the call of `sync()`, or -1 for just before it.
  */
-function timed(percent, episodes, times) {
-  const steps = fc
+function at(episodes, times) {
+  return fc
     .tuple(episodes, fc.constantFrom(...times))
-    .map(([added, atMs]) =>
-      added.map(({ afterMs = 0, ...step }) => ({ ...step, atMs: atMs + afterMs })),
+    .map(([steps, atMs]) =>
+      steps.map(({ afterMs = 0, ...step }) => ({ ...step, atMs: atMs + afterMs })),
     );
-  return weighted([100 - percent, fc.constant([])], [percent, steps]);
+}
+
+/**
+ * Like {@link at}, but only with the given probability.
+ *
+ * @param {number} percent
+ * @param {fc.Arbitrary<any[]>} episodes
+ * @param {number[]} times
+ */
+function sometimes(percent, episodes, times) {
+  return weighted([100 - percent, fc.constant([])], [percent, at(episodes, times)]);
 }
 
 const timeline = fc
   .tuple(
-    timed(60, actionBefore, [-1]),
-    timed(50, actionDuring, [12_000, 300, 2000]),
-    timed(25, actionDuring, [15_000, 1000]),
-    timed(
+    sometimes(60, actionBefore, [-1]),
+    sometimes(50, actionDuring, [12_000, 300, 2000]),
+    sometimes(25, actionDuring, [15_000, 1000]),
+    sometimes(
       60,
       weighted([20, fault], [1, offlineAutosave], [1, cancelDuringFailure]),
       [-1, -1, 200, 1500, 11_000],
     ),
   )
   .map((episodes) => episodes.flat());
+
+/**
+ * @param {object} overrides Fields of `deployment`, `app`, `call` and `past`.
+ * @param {fc.Arbitrary<any[]>} episodes They replace the timeline.
+ * @param {number} atMs
+ */
+function combine(overrides, episodes, atMs) {
+  return at(episodes, [atMs]).map((steps) => ({ ...overrides, timeline: steps }));
+}
+
+const LIVE_SYNC = { direction: 'sync', mode: 'live' };
+const SELECTOR = { filter: { kind: 'selector' } };
+
+/** Ordinary situations that need several choices at once, which chance alone rarely makes. */
+const combination = weighted(
+  [40, fc.constant({})],
+  [1, combine({ call: LIVE_SYNC, deployment: { roundTripMs: 300 } }, continuousTyping, 12_000)],
+  [1, combine({ call: { ...LIVE_SYNC, observesStatus: true } }, offlineAutosave, 12_000)],
+  [1, combine({ call: { ...LIVE_SYNC, isLiveWithoutRetry: true } }, cancelDuringFailure, 12_000)],
+  [
+    1,
+    combine(
+      { call: { ...LIVE_SYNC, ...SELECTOR }, app: { isBrowser: true, fetch: undefined } },
+      tabSwitches,
+      12_000,
+    ),
+  ],
+  [
+    1,
+    combine(
+      {
+        call: SELECTOR,
+        deployment: { filterMs: 40, buffersFeeds: true },
+        past: { sync: undefined },
+      },
+      manyNotes,
+      -1,
+    ),
+  ],
+  [1, combine({ call: { mode: 'once', timeout: 600_000 } }, indexing, -1)],
+);
+
+/** @param {any} generated */
+function applyCombination({ combination: { timeline: steps, ...overrides }, ...generated }) {
+  const combined = { ...generated, timeline: steps ?? generated.timeline };
+  for (const [name, fields] of Object.entries(overrides))
+    combined[name] = { ...generated[name], ...fields };
+  return combined;
+}
 
 /** @param {any} generated A value of `call`. */
 function toReplicateStep({ isLiveWithoutRetry, batches, timeout, checkpoint, filter, ...step }) {
@@ -377,6 +450,8 @@ export const situations = fc
     past,
     backlogs: fc.tuple(backlog('server'), backlog(0)),
     timeline,
+    combination,
   })
+  .map(applyCombination)
   .map(toScenario)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));

@@ -7,6 +7,8 @@ import { simulate } from './simulation.mjs';
 console.warn = () => {};
 // PouchDB's browser build explains every 404 for a checkpoint.
 console.info = () => {};
+// The built-in replicator leaks a listener on every retry.
+process.emitWarning = () => {};
 
 parentPort.on('message', async ({ scenario, options }) => {
   parentPort.postMessage(await simulate(scenario, options));
