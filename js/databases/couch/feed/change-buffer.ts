@@ -1,4 +1,5 @@
 // Holds the rows that were read from a server's changes feed until they are taken as pages.
+import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
 import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
 import { type FeedPage, FIRST_PAGE_ROWS } from '../../common/changes-reader.js';
 
@@ -94,9 +95,14 @@ export class ChangeBuffer {
    * Returns `undefined` if more rows have to be read first.
    *
    * @param fittingRows - How many rows fit into memory. If a batch does not, pages are smaller.
+   * @param isReceiving - A response is still arriving. Each page costs requests, so the pages that
+   *   are taken meanwhile double in size, up to that of PouchDB.
    */
-  takePage(fittingRows = Infinity): FeedPage | undefined {
-    const minCount = this.#hasReachedEnd ? 1 : Math.min(this.#batchSize ?? 1, fittingRows);
+  takePage(fittingRows: number, isReceiving: boolean): FeedPage | undefined {
+    const takenCount = this.distinctCount - this.#changes.length;
+    const awaitedCount =
+      this.#batchSize ?? (isReceiving ? Math.min(takenCount, BUILTIN_BATCH_SIZE) : 1);
+    const minCount = this.#hasReachedEnd ? 1 : Math.min(awaitedCount, fittingRows);
     const isReady = this.#changes.length >= minCount;
     const changes = isReady ? this.#changes.splice(0, this.#batchSize ?? FIRST_PAGE_ROWS) : [];
     const lastChange = changes[changes.length - 1];

@@ -64,7 +64,7 @@ export class CouchChangesReader implements ChangesReader {
       throwIfAborted(this.#options.signal);
       const page = this.#awaitsPending
         ? undefined
-        : this.#buffer.takePage(this.#receiver.fittingRows);
+        : this.#buffer.takePage(this.#receiver.fittingRows, this.#isReading);
       if (page) return page;
       if (this.#failure) throw this.#failure.error;
       // The read continues in the background, so that its first rows can be returned early.
