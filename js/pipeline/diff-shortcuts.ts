@@ -30,8 +30,6 @@ export interface UploadHints {
 export interface DiffHints {
   /** Nothing was ever written to the target. */
   isTargetEmpty?: boolean;
-  /** Set if that is only a guess so far. No diff starts before this resolves. */
-  targetChecked?: Promise<void>;
   /** This replication has run before, between the same two databases. */
   hasRunBefore?: boolean;
   /** An earlier attempt has failed, so every change is compared until the end of the feed. */
@@ -103,7 +101,6 @@ export class DiffShortcuts {
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
     const { target, stats } = this.#context;
     const { isTargetEmpty, hasRunBefore, isRetry, uploads, priorityRevisions } = this.#hints;
-    await this.#hints.targetChecked;
     const alreadyWritten = await priorityRevisions;
     const mayBeSent =
       this.#comparesUpToSeq > 0 &&

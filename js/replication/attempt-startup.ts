@@ -23,14 +23,7 @@ import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
-import {
-  awaitLater,
-  createChildController,
-  createDeferred,
-  type Deferred,
-  resolveWithin,
-  throwIfAborted,
-} from '../util/async.js';
+import { awaitLater, createChildController, resolveWithin, throwIfAborted } from '../util/async.js';
 import { Attempt, type AttemptCallbacks } from './attempt.js';
 import {
   Checkpointer,
@@ -98,8 +91,6 @@ export class AttemptStartup {
   readonly #failuresToPass: Map<string, unknown>;
   /** The pipeline that was started from a guess. */
   #speculative: RunningPipeline | undefined;
-  /** Set if that was before the server's first response. Resolves when the diffs may start. */
-  #targetChecked: Deferred<void> | undefined;
   #priorityRevisions: Promise<RevisionSet> | undefined;
   #checkpointer: Checkpointer | undefined;
   /** The pipeline that the attempt uses, once that is decided. */
@@ -129,7 +120,7 @@ export class AttemptStartup {
     await hooks.waitForTurn();
     if (this.#options.isRetry) remoteState?.reset();
     const guessing = awaitLater(this.#prepareLocally());
-    await Promise.all([this.#logIn(guessing), this.#readLocalFeedEarly(guessing)]);
+    await this.#logIn(guessing);
     const guess = await guessing;
     throwIfAborted(this.#options.signal);
     const { replicationId, actualId } = await this.#connect(guess);
@@ -280,24 +271,6 @@ export class AttemptStartup {
     return info && isEmptyDatabase(info) ? { ...start, isTargetEmpty: true } : undefined;
   }
 
-  /** Lets a first push read its feed while it waits to learn whether the server's database is empty. */
-  async #readLocalFeedEarly(guessing: Promise<Guess | undefined>): Promise<void> {
-    const { isPush, remoteState } = this.#direction;
-    const server = this.#server;
-    if (!isPush || !remoteState || !server || (await guessing) || !this.#mayGuess) return;
-    if ((await remoteState.local.isEmpty()) || server.info.latest) return;
-    this.#targetChecked = createDeferred();
-    this.#startSpeculatively({ since: 0, isTargetEmpty: true, hasRunBefore: false });
-  }
-
-  /** Continues or discards the pipeline of {@link #readLocalFeedEarly}, or starts one. */
-  async #startFirstPush(): Promise<void> {
-    const guess = await this.#guessFirstPush();
-    if (this.#targetChecked && !guess?.isTargetEmpty) this.#discardGuess();
-    this.#targetChecked?.resolve();
-    this.#startSpeculatively(guess);
-  }
-
   #discardGuess(): void {
     this.#speculative?.controller.abort();
     this.#speculative = undefined;
@@ -350,7 +323,7 @@ export class AttemptStartup {
     const actualId = this.#identify();
     this.#onFirstRequestsSent();
     await databasesExist;
-    if (!guess) await this.#startFirstPush();
+    if (!guess) this.#startSpeculatively(await this.#guessFirstPush());
     return { replicationId: await actualId, actualId };
   }
 
@@ -552,7 +525,6 @@ export class AttemptStartup {
       since,
       hints: {
         isTargetEmpty,
-        targetChecked: this.#targetChecked?.promise,
         hasRunBefore,
         isRetry: this.#options.isRetry,
         failuresToPass: this.#failuresToPass,

@@ -162,15 +162,13 @@ test('the first documents are written, with `pending`, while the first page arri
   assert.equal((await pull).docs_written, 400);
 });
 
-test('a first push reads its feed before the first response, and compares it afterwards', async (t) => {
+test('a first push reads its feed once, and compares a few notes', async (t) => {
   const { couch } = await setupServer(t, { roundTripMs: 100 });
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs(makeDocs(3));
   const filter = t.mock.fn(() => true);
 
   const push = db.replicate.to(`${couch.url}/new`, { filter });
-  await sleep(90);
-  assert.equal(filter.mock.callCount(), 3);
 
   assert.equal((await push).docs_written, 3);
   assert.equal(filter.mock.callCount(), 3);
