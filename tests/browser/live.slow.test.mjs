@@ -276,6 +276,10 @@ inEachBrowser((browser) => {
       const countLongPolls = () =>
         couch.log.filter(({ method, query }) => method !== 'OPTIONS' && query.feed).length;
       await waitUntil('a long poll', () => countLongPolls() === 1);
+      await waitUntil('the pull to pause', async () => {
+        const { events } = await tab.call('replicationRecord', name);
+        return events.includes('paused');
+      });
       return { couch, countLongPolls };
     }
     const filtered = await startPull('filtered', { selector: { _id: { $gt: '' } } });
