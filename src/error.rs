@@ -11,8 +11,10 @@ pub struct Failure {
     pub status: Option<u16>,
     /// The delay that the response's `Retry-After` header asks for.
     pub retry_after: Option<Duration>,
-    /// The replication's delay before any further try. It is set if this kind of work has failed for
-    /// several seconds, and the host will start another attempt if the job fails.
+    /// The host will start another attempt if the job fails.
+    pub has_next_attempt: bool,
+    /// The replication's delay before any further try. It is set if there would be a next attempt,
+    /// and this kind of work has failed for several seconds.
     pub backoff: Option<Duration>,
     /// The app's `fetch` has thrown the error, possibly on purpose.
     pub is_from_app: bool,
@@ -76,6 +78,7 @@ impl From<ErrorClass> for Failure {
             class,
             status: None,
             retry_after: None,
+            has_next_attempt: false,
             backoff: None,
             is_from_app: false,
             kept_bytes: 0,

@@ -10,7 +10,7 @@
 //! No item is blamed if a probe fails in the same way.
 //!
 //! Once the failure is lasting ([`Failure::backoff`]), each step is tried once, a split or a retry
-//! waits for the replication's backoff, and an outage ends the job.
+//! waits for the replication's backoff, and an outage or throttling ends the job.
 
 use std::time::Duration;
 
@@ -61,6 +61,8 @@ pub(crate) struct FailedTry {
     pub(crate) health: Option<Health>,
     pub(crate) method: Method,
     pub(crate) item_count: usize,
+    /// Each try of this request is expensive.
+    pub(crate) is_large_upload: bool,
     /// How often these items have failed, including this time.
     pub(crate) failures: u32,
     /// The request is PouchDB's `_bulk_get`, and the server has not served any form of that yet.
@@ -107,17 +109,18 @@ impl FailedTry {
         // Gateways also send 408 and 503 if a request takes too long.
         let is_rate_limit =
             self.failure.status == Some(TOO_MANY_REQUESTS) || self.failure.retry_after.is_some();
-        let may_be_too_slow = !is_rate_limit && self.failures >= MAX_ITEM_TRIES;
+        let has_been_retried = self.failures >= MAX_ITEM_TRIES || self.leaves_it_to_next_attempt();
+        let may_be_too_slow = !is_rate_limit && has_been_retried;
         let is_exhausted = self.failures >= MAX_TRIES;
+        let is_last = is_exhausted || self.leaves_it_to_next_attempt();
         let can_fall_back =
-            self.method.is_optimization() || (is_exhausted && self.method.fallback().is_some());
+            self.method.is_optimization() || (is_last && self.method.fallback().is_some());
         let can_split = self.item_count > 1 && !is_exhausted;
         match self.health {
             None if may_be_too_slow && (can_fall_back || can_split) => Decision::Probe,
             Some(Health::Responding) if can_fall_back => Decision::FallBack,
             Some(Health::Responding) if can_split => Decision::Split,
-            Some(Health::Down) if self.is_lasting() => Decision::FailJob,
-            _ if is_exhausted => Decision::FailJob,
+            _ if is_last => Decision::FailJob,
             _ => Decision::Retry,
         }
     }
@@ -170,7 +173,9 @@ impl FailedTry {
         match self.health {
             None => Decision::Probe,
             Some(Health::Responding) => self.isolate_transient_error(),
-            Some(_) if is_timeout || self.is_lasting() || self.failures >= max_tries => {
+            Some(_)
+                if is_timeout || self.leaves_it_to_next_attempt() || self.failures >= max_tries =>
+            {
                 Decision::FailJob
             }
             Some(_) => Decision::Retry,
@@ -199,6 +204,12 @@ impl FailedTry {
 
     fn has_item_tries_left(&self) -> bool {
         self.failures < MAX_ITEM_TRIES && !self.follows_failed_item && !self.is_lasting()
+    }
+
+    /// The next attempt finds out with small requests whether the server is back.
+    fn leaves_it_to_next_attempt(&self) -> bool {
+        let is_expensive = self.is_large_upload && self.failures > 1;
+        self.is_lasting() || (is_expensive && self.failure.has_next_attempt)
     }
 
     fn is_lasting(&self) -> bool {

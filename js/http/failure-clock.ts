@@ -51,6 +51,8 @@ export interface FailureWatcher {
 /** What one layer is retrying: a request, or the requests of a job. */
 export interface Work {
   readonly kind: WorkKind;
+  /** Whether a part that has failed is still to be retried, so that other successes do not count. */
+  readonly hasFailedPart?: () => boolean;
 }
 
 interface Failure {
@@ -82,10 +84,14 @@ export class FailureClock {
     onAbort(signal, () => this.#watchers.delete(watcher));
   }
 
-  /** Returns the backoff that replaces quick retries, if the failure is lasting and there is one. */
+  /** Returns the replication's backoff, or `undefined` if no further attempt would follow. */
   backoffFor({ kind }: Work): Backoff | undefined {
     const backoffs = this.#watchersOf(kind).map(([{ backoff }]) => backoff);
-    return this.#lastingKinds.has(kind) && backoffs.every(Boolean) ? backoffs[0] : undefined;
+    return backoffs.every(Boolean) ? backoffs[0] : undefined;
+  }
+
+  isLasting({ kind }: Work): boolean {
+    return this.#lastingKinds.has(kind);
   }
 
   /** Call this before failed work is retried. Later, call {@link end} in any case. */
@@ -121,8 +127,10 @@ export class FailureClock {
   recordSuccess(kind: WorkKind, sentAt = performance.now()): void {
     const failures = Array.from(this.#failures).filter(([work]) => work.kind === kind);
     if (failures.some(([, { since }]) => sentAt < since)) return;
-    for (const [work] of failures) this.end(work);
+    const isResolved = !failures.some(([work]) => work.hasFailedPart?.());
+    if (isResolved) for (const [work] of failures) this.end(work);
     this.#lastingKinds.delete(kind);
+    if (!isResolved) return;
     for (const [watcher, kinds] of this.#watchers) {
       if (kinds.delete(kind) && kinds.size === 0) watcher.onRecovered();
     }

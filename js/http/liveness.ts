@@ -3,6 +3,7 @@
 import { type RequestContext, requestError } from '../core/errors.js';
 import type { Log } from '../core/log.js';
 import { resolveWithin, sleep } from '../util/async.js';
+import { getProperty } from '../util/guards.js';
 import { hasQueueMovedSince } from './deadline.js';
 import { responseStatusOf } from './error-classes.js';
 import { FailureClock } from './failure-clock.js';
@@ -81,7 +82,10 @@ export class Liveness {
   recordError(error: unknown): void {
     const status = responseStatusOf(error);
     if (status) this.recordResponse(status);
-    else this.recordNoResponse();
+    // The adapter parses every body as JSON, even a proxy's error page. node-fetch sets `type`.
+    else
+      this.#isReachable =
+        error instanceof SyntaxError || getProperty(error, 'type') === 'invalid-json';
   }
 
   /** Call this for any failure that may hide an outage, during which the server may be restored. */

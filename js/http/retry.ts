@@ -56,24 +56,25 @@ export async function withRetries<T>(
   options: RetryOptions,
 ): Promise<T> {
   const { kind, signal, log, liveness, retryRequested = new Notifier() } = options;
+  const clock = liveness?.clock;
   const work = { kind };
   let firstFailureAt: number | undefined;
   try {
     for (let tries = 1; ; tries++) {
       try {
         const result = await request(firstFailureAt !== undefined);
-        liveness?.clock.recordSuccess(kind);
+        clock?.recordSuccess(kind);
         return result;
       } catch (error) {
         firstFailureAt ??= performance.now();
         if (options.hasProgressed?.()) tries = 1;
         const delayMs = retryAfterOf(error) ?? retryDelay(tries);
         if (signal.aborted || delayMs > MAX_RETRY_DELAY_MS) throw error;
-        const isLasting = liveness?.clock.backoffFor(work) !== undefined;
-        const isLast = isLasting || tries >= maxTriesFor(error, firstFailureAt, options);
+        const leavesItToBackoff = clock?.isLasting(work) && clock.backoffFor(work) !== undefined;
+        const isLast = leavesItToBackoff || tries >= maxTriesFor(error, firstFailureAt, options);
         const hasFallenBack = await options.adapt?.({ error, tries, isLast });
         if (isLast && !hasFallenBack) throw error;
-        liveness?.clock.recordFailure(work, error);
+        clock?.recordFailure(work, error);
         options.onFailure?.();
         log.debug(`Retrying a request in ${delayMs} ms`, error);
         // Another request is no repetition, so only a server that throttles needs the delay.
@@ -82,7 +83,7 @@ export async function withRetries<T>(
       }
     }
   } finally {
-    liveness?.clock.end(work);
+    clock?.end(work);
   }
 }
 

@@ -88,6 +88,7 @@ pub(super) fn failure_from_js(failure: JsValue) -> Result<Option<Failure>, JsErr
         class,
         status: failure.status(),
         retry_after: failure.retry_after_ms().map(to_duration),
+        has_next_attempt: failure.has_next_attempt(),
         backoff: failure.backoff_ms().map(to_duration),
         is_from_app: failure.is_from_app(),
         kept_bytes: to_bytes(failure.kept_bytes()),

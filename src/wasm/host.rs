@@ -98,6 +98,7 @@ js_properties! {
             | 'rejected' | 'unsupported' | 'permanent' | 'unknown'";
         status as status: Option<u16> as "number | undefined";
         retry_after_ms as retryAfterMs: Option<f64> as "number | undefined";
+        has_next_attempt as hasNextAttempt: bool as "boolean";
         backoff_ms as backoffMs: Option<f64> as "number | undefined";
         is_from_app as isFromApp: bool as "boolean";
         kept_bytes as keptBytes: f64 as "number";

@@ -60,6 +60,7 @@ fn bounds_the_requests_if_only_the_probe_succeeds() {
 
 fn lasting(class: ErrorClass) -> Failure {
     Failure {
+        has_next_attempt: true,
         backoff: Some(Duration::from_secs(3)),
         ..class.into()
     }
@@ -70,6 +71,18 @@ fn sends_one_request_into_a_lasting_outage() {
     let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 50);
     harness.health = Health::Down;
     assert_eq!(harness.serve(lasting(Network), |_| true).len(), 1);
+    assert!(harness.has_failed());
+}
+
+#[test]
+fn leaves_a_large_upload_to_the_next_attempt_once_it_was_throttled_twice() {
+    let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 0);
+    harness.enqueue(1, 400_000);
+    let failure = Failure {
+        has_next_attempt: true,
+        ..rate_limit(None)
+    };
+    assert_eq!(harness.serve(failure, |_| true).len(), 2);
     assert!(harness.has_failed());
 }
 

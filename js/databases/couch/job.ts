@@ -66,6 +66,8 @@ export interface JobOptions<Item> {
   signal: AbortSignal;
 }
 
+type BackoffState = Pick<HostFailure, 'hasNextAttempt' | 'backoffMs'>;
+
 interface Entry<Item> {
   readonly item: Item;
   /** The error of the item's latest failed request. */
@@ -86,6 +88,8 @@ export class Job<Item> {
   #delivery = createDeferred<Item[]>();
   #error: unknown;
   #wasLasting = false;
+  /** The items of failed uploads that PouchDB would have sent too, until they are written. */
+  readonly #failedUploads = new Set<number>();
   /** The requests in flight that the planner has cut off. */
   readonly #cutOffIds = new Set<number>();
   #latestRequest: Promise<unknown> | undefined;
@@ -97,7 +101,7 @@ export class Job<Item> {
     this.#engine = plannerOf(server.pouch);
     this.#controller = createChildController(signal);
     const workKind = WORK_BY_JOB[settings.kind];
-    this.#work = workKind && { kind: workKind };
+    this.#work = workKind && { kind: workKind, hasFailedPart: () => this.#failedUploads.size > 0 };
     const timing = {
       stallTimeoutMs: server.stallTimeoutMs,
       roundTripMs: server.transport.roundTripMs ?? 0,
@@ -185,6 +189,7 @@ export class Job<Item> {
       },
       failItem: (index) => {
         const { item, error } = this.#entryAt(index);
+        this.#failedUploads.delete(index);
         onItemFailure?.(item, error);
       },
       deliver: (count) => {
@@ -220,19 +225,20 @@ export class Job<Item> {
       server.assertUsable();
       if (this.#work) server.liveness.clock.recordTry(this.#work);
       await send(request);
+      for (const index of plan.items) this.#failedUploads.delete(index);
       onProgress();
       return undefined;
     } catch (thrown) {
       const error = thrown || new Error('The request failed without a reason');
       for (const entry of entries) entry.error = error;
-      this.#handleFailure(error);
-      return describeFailure(error, request.keptBytes, this.#nextBackoffMs());
+      this.#handleFailure(error, plan);
+      return { ...describeFailure(error, request.keptBytes), ...this.#describeBackoff() };
     } finally {
       this.#cutOffIds.delete(plan.id);
     }
   }
 
-  #handleFailure(error: unknown): void {
+  #handleFailure(error: unknown, { method, items }: RequestPlan): void {
     // A password must not be sent again, because CouchDB locks the account after repeated failures.
     if (isWrongPassword(error) || error instanceof RestartRequiredError) this.end(error);
     if (this.#controller.signal.aborted || error instanceof CutoffError) return;
@@ -240,20 +246,27 @@ export class Job<Item> {
     stats?.recordRetry();
     server.log.debug('A request failed', error);
     // A size limit only shows how to divide the work.
-    if (this.#work && !hasErrorClass(error, 'tooLarge'))
-      server.liveness.clock.recordFailure(this.#work, error);
+    if (!this.#work || hasErrorClass(error, 'tooLarge')) return;
+    server.liveness.clock.recordFailure(this.#work, error);
+    if (method === 'write' && items.length <= BUILTIN_BATCH_SIZE)
+      for (const index of items) this.#failedUploads.add(index);
   }
 
   /**
-   * Returns `undefined` unless the failure is lasting. The first such failure does not call the
-   * app's `back_off_function`: in an outage it ends the attempt, which calls that as PouchDB does.
+   * The first lasting failure does not call the app's `back_off_function`. In an outage it ends the
+   * attempt, which calls that as PouchDB does.
    */
-  #nextBackoffMs(): number | undefined {
-    const backoff = this.#work && this.#options.server.liveness.clock.backoffFor(this.#work);
+  #describeBackoff(): BackoffState {
+    const { clock } = this.#options.server.liveness;
+    const backoff = this.#work && clock.backoffFor(this.#work);
+    if (!this.#work || !backoff) return { hasNextAttempt: false, backoffMs: undefined };
     const wasLasting = this.#wasLasting;
-    this.#wasLasting = backoff !== undefined;
-    if (!backoff) return undefined;
-    return wasLasting ? workDelayOf(backoff) : MIN_WORK_DELAY_MS;
+    this.#wasLasting = clock.isLasting(this.#work);
+    if (!this.#wasLasting) return { hasNextAttempt: true, backoffMs: undefined };
+    return {
+      hasNextAttempt: true,
+      backoffMs: wasLasting ? workDelayOf(backoff) : MIN_WORK_DELAY_MS,
+    };
   }
 
   #stopClock(): void {
@@ -283,16 +296,11 @@ export function defaultReadSettings(server: Server): JobPriority & DownloadLimit
   };
 }
 
-function describeFailure(
-  error: unknown,
-  keptBytes: number,
-  backoffMs: number | undefined,
-): HostFailure {
+function describeFailure(error: unknown, keptBytes: number): Omit<HostFailure, keyof BackoffState> {
   return {
     errorClass: error instanceof InvalidPartError ? 'invalidPart' : classifyError(error),
     status: responseStatusOf(error),
     retryAfterMs: retryAfterOf(error),
-    backoffMs,
     isFromApp: !hasPluginCode(error),
     keptBytes,
   };

@@ -297,6 +297,8 @@ impl Recovery {
             health,
             method: request.method(),
             item_count: request.item_count(),
+            is_large_upload: request.method() == Method::Write
+                && request.known_bytes() >= MIN_OVERSIZED_BYTES,
             failures: earlier_failures + 1,
             is_unproven: request.method() == Method::ReadLatest
                 && !link.methods.has_served_bulk_get(),
@@ -376,5 +378,9 @@ fn fall_back(
         _ => false,
     };
     avoid_method(job, method, is_rejected, link, now);
+    // A server that lacks `_bulk_get` is not congested, and GETs are only fast in parallel.
+    if method == Method::ReadLatest && !link.methods.has_served_bulk_get() {
+        link.congestion_mut(&job.config.kind).lift_limits();
+    }
     requeue_with_fallback(job, request.pending(), link, now);
 }

@@ -172,6 +172,25 @@ for (const retry of [true, false]) {
   });
 }
 
+test('reports a failing document while those before it are uploaded', TIMEOUT, async (t) => {
+  const { couch, db, url } = await setupSynced(t, withWasm);
+  await db.put({ _id: 'refused' });
+  const isRefused = ({ bodyJSON }) => bodyJSON?.docs?.some(({ _id }) => _id === 'refused');
+  const refusal = couch.faults.add({
+    when: isRefused,
+    times: Infinity,
+    action: faults.status(500),
+  });
+  couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action: faults.delay(3_000) });
+  const push = db.replicate.to(url, LIVE);
+
+  await waitFor(t, () => refusal.hits > 0);
+  await sleep(MAX_DELAY_MS);
+
+  assert.equal(push.fastSync.status.error?.status, 500);
+  push.cancel();
+});
+
 test('says nothing of a failure that a quick retry ends', TIMEOUT, async (t) => {
   const { couch, db, url } = await setupSynced(t, withWasm);
   for (const path of [/_changes/, /_bulk_docs/, /_bulk_get/])
