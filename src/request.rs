@@ -12,6 +12,8 @@ const LATEST_QUERY: &str = "revs=true&latest=true";
 const INLINE_QUERY: &str = "attachments=true&att_encoding_info=true";
 
 /// Identifies an item by its zero-based position among all that were enqueued in its job.
+///
+/// An item of a diff, a read or an upload is a document with all its leaves, so no request divides it.
 pub type ItemIndex = u32;
 
 /// Identifies a request among those of one job.

@@ -1,6 +1,6 @@
 // Implements `getDocs()`, which fetches documents without a replication. index.ts documents it.
 //
-// The engine downloads what it can. Every other revision is read with `bulkGet`, as by `getDocs` in
+// The engine downloads what it can. Every other document is read with `bulkGet`, as by `getDocs` in
 // pouchdb-replication, so that the same rows decide about `ok`.
 import pMap from 'p-map';
 import { inspectError, revisionError } from '../core/errors.js';
@@ -73,17 +73,18 @@ async function fetchPlanned(
   const downloader = source.createDownloader(context, { signal, readsLatest: true });
   const job = downloader.enqueue(revisions);
   const docs: Doc[] = [];
-  const undelivered: RevisionRef[] = [];
+  const undeliveredIds = new Set<string>();
   while (job.hasMore) {
     const result = await job.next(true);
     if (state.cancelled) throw cancelledError();
     for (const doc of result.docs) docs.push(doc);
     for (const entry of result.undelivered) {
       if (entry.reason === 'failed' && !mayBeErrorRow(source, entry.error)) throw entry.error;
-      if (entry.reason !== 'omitted') undelivered.push(entry.revision);
+      if (entry.reason !== 'omitted') undeliveredIds.add(entry.revision.id);
     }
   }
-  if (undelivered.length === 0) return { ok: true, docs };
+  if (undeliveredIds.size === 0) return { ok: true, docs };
+  const undelivered = revisions.filter(({ id }) => undeliveredIds.has(id));
   const plainSource = new RemotePouchDatabase(source.pouch, log, 'revisions were not delivered');
   const rest = await fetchPlain(plainSource, undelivered, context);
   return { ok: rest.ok, docs: docs.concat(rest.docs) };

@@ -38,8 +38,8 @@ import type { ChangesReader, FeedOptions } from './common/changes-reader.js';
 import type {
   Downloader,
   DownloaderOptions,
-  EditFollower,
-  EditFollowerOptions,
+  Refresh,
+  RefreshOptions,
 } from './common/downloader.js';
 import type { TransferSettings, WriteFunction, WriteRequest } from './common/transfer.js';
 
@@ -58,7 +58,7 @@ export interface RevisionTrees {
   /** Whether the database has a descendant of the revision. */
   hasDescendant(revision: RevisionRef): Promise<boolean>;
   /** Takes the place of `latest=true`, with which a server is asked. */
-  followEdits(options: EditFollowerOptions): EditFollower;
+  followEdits(options: RefreshOptions): Refresh;
 }
 
 export abstract class Database {

@@ -1,5 +1,5 @@
 // Classifies the errors of all requests, including the engine's, and limits their tries.
-import { inspectError, isDenial } from '../core/errors.js';
+import { hasStatus, inspectError, isDenial } from '../core/errors.js';
 import { getNumber, isRecord } from '../util/guards.js';
 
 export type ErrorClass =
@@ -141,4 +141,9 @@ export function responseStatusOf(error: unknown): number | undefined {
 export function mayBeOutage(error: unknown): boolean {
   const status = responseStatusOf(error);
   return status === undefined || status >= 500;
+}
+
+/** Whether the server is down or refuses the user, so that no single document is the cause. */
+export function concernsAllRequests(error: unknown): boolean {
+  return hasStatus(error, 401) || hasErrorClass(error, 'network', 'throttled', 'gatewayError');
 }

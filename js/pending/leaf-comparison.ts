@@ -98,6 +98,8 @@ class LeafComparison {
       stages: this.#stages,
       since,
       isDiffOnly: !repair,
+      // Revisions that are still missing are reported to `onBatch`.
+      skipsRetries: true,
       feed: { maxTailReads: isPush ? MAX_TAIL_READS : Infinity },
       signal,
     });
@@ -121,8 +123,6 @@ class LeafComparison {
       const missing = await this.#compareBatch(batch, changes, canAdvance ? stableSeq : undefined);
       onBatch?.({ changeCount: changes.length, missing, pending: page.isEnd ? 0 : page.pending });
       if (page.isEnd || lastSeq === range?.to) return { isTruncated: page.isTruncated ?? false };
-      // Revisions that are still missing were reported to `onBatch`, and are not retried.
-      this.#stages.retryQueue.clear();
       await batch.finish();
     }
   }

@@ -1,23 +1,31 @@
 // One page of changes on its way to the target. Its diff and its documents are requested in
 // advance, so `diff()` and `fetch()` usually return at once.
-import { FastSyncError, isDenial } from '../core/errors.js';
+import { FastSyncError, isDenial, throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
 import type { Downloader, FetchJob, Undelivered } from '../databases/common/downloader.js';
-import { toLackingFiles } from '../databases/common/lacking-files.js';
+import type { FailureRun } from '../databases/common/failure-run.js';
 import type { Database } from '../databases/database.js';
 import { isPermanent } from '../http/error-classes.js';
 import { yieldToEventLoop } from '../platform/environment.js';
 import type { DiffResult } from '../protocol/diff-result.js';
-import { findEarlyLeaves, groupById } from '../protocol/leaves.js';
 import { isDesignDocId } from '../protocol/paths.js';
-import { docsToLeaves, generationOf, revisionOf } from '../protocol/revisions.js';
-import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import {
+  docsToLeaves,
+  generationOf,
+  historyOf,
+  leavesOfAll,
+  revisionOf,
+  toChange,
+  withLeaves,
+} from '../protocol/revisions.js';
+import type { BulkDocsResult, Change, Doc, RevisionRef } from '../protocol/types.js';
+import { groupBy } from '../util/lists.js';
 import { canonicalUrl } from '../util/url.js';
 import { writesWholeBatches } from './batch-limits.js';
 import type { TransferContext } from './context.js';
-import type { FailureRun } from './failure-run.js';
-import { LeafCollector } from './leaf-collector.js';
+import { findDeletions } from './deletions.js';
 import type { Stages } from './stages.js';
 import type { WriteCallbacks, WriteResult } from './writer.js';
 
@@ -46,12 +54,14 @@ export interface BatchWriteResult extends WriteResult {
   present?: RevisionRef[];
 }
 
-/** Revisions that fail in any step are added to the retry queue. */
+/** Documents that fail in any step, or have to follow others, are added to the waiting ones. */
 export class Batch {
   readonly page: ChangesPage;
   readonly origin: BatchParams['origin'];
   readonly #params: BatchParams;
-  readonly #collector = new LeafCollector();
+  /** In a push, the deletions that were read before the last documents of the batch. */
+  #tombstones: Doc[] = [];
+  #changesById: Map<string, Change[]> | undefined;
 
   constructor(params: BatchParams) {
     this.page = params.page;
@@ -63,12 +73,12 @@ export class Batch {
   async diff(): Promise<DiffResult> {
     this.#params.onStart?.();
     const result = await this.#params.diff;
-    this.#retryDocuments(result.failed);
-    const { context, stages } = this.#params;
-    // A document that was not read may be a file, which no deletion must pass.
-    if (context.pluginOptions.filesLast && !context.source.isRemote) {
-      for (const row of result.failed)
-        stages.retryQueue.deletionOrder.addFile(row.id, this.#seqOf(row));
+    const { waiting } = this.#params.stages;
+    for (const failure of result.failed) {
+      const change = this.#changeOf(failure);
+      const wasSkipped = this.origin === 'feed' && waiting.lastingErrorOf(change) !== undefined;
+      if (wasSkipped) waiting.keep(change.id);
+      else this.#retryDocuments([failure]);
     }
     return result;
   }
@@ -78,15 +88,20 @@ export class Batch {
     await yieldToEventLoop();
     const job = await this.#params.fetchJob;
     if (!job) return { docs: [], hasMore: false };
-    const diff = await this.#params.diff;
     const waitForAll = writesWholeBatches(this.#params.context);
     const { docs, undelivered } = await job.next(waitForAll);
     // The documents may have been prefetched before the app has replaced a method.
     this.#params.context.source.assertUsable();
-    for (const entry of undelivered) this.#handleUndelivered(entry);
+    const { waiting } = this.#params.stages;
+    for (const doc of docs)
+      if (waiting.has(doc._id)) waiting.recordHistory(doc._id, historyOf(doc));
+    const fatalError = docs.length === 0 ? this.#findFatalRead(undelivered) : undefined;
+    for (const entries of groupBy(undelivered, ({ revision }) => revision.id).values())
+      this.#handleUndelivered(entries);
+    throwIfSet(fatalError);
     const { hasMore } = job;
-    const complete = this.#collector.add(docs, diff.missing, { hasMore });
-    return { docs: this.#withoutWaiting(complete), hasMore };
+    const isUpload = this.#params.context.target.isRemote;
+    return { docs: isUpload ? this.#selectUploads(docs, { hasMore }) : docs, hasMore };
   }
 
   /**
@@ -100,7 +115,9 @@ export class Batch {
     const { isAssumed } = await this.#params.diff;
     const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
     let isDivided = upload !== undefined || ((await this.#params.fetchJob)?.hasMore ?? false);
-    const request = { docs, signal, restoreAttachments };
+    const deletions = context.target.isRemote ? findDeletions(docs, this.page.changes) : undefined;
+    const deletionIds = new Set(deletions?.keys());
+    const request = { docs, deletionIds, signal, restoreAttachments };
     const onPart = (part: Doc[]) => {
       isDivided = true;
       onConfirmed?.(part);
@@ -115,7 +132,10 @@ export class Batch {
     const failures = result.results.filter((row) => row.error && !isDenial(row));
     const fatalError = result.fatalError ?? this.#findFatalFailure(failures, result.docs);
     this.#retryDocuments(failures);
-    if (result.results.some(mayDependOnOrder)) stages.retryQueue.recordDenial();
+    // The write leaves out its deletions once another document has failed.
+    for (const { _id } of rawResult.docs) deletions?.delete(_id);
+    for (const { change } of deletions?.values() ?? []) stages.waiting.hold(change);
+    if (result.results.some(mayDependOnOrder)) stages.waiting.recordDenial();
     return { ...result, fatalError };
   }
 
@@ -130,88 +150,86 @@ export class Batch {
     return page.changes.filter(isPresent);
   }
 
-  #handleUndelivered(entry: Undelivered): void {
+  /** Returns the row of a document. A lagging replica may have listed it several times. */
+  #changeOf({ id, rev }: { id: string; rev?: string }): Change {
+    this.#changesById ??= groupBy(this.page.changes, (change) => change.id);
+    const changes = this.#changesById.get(id) ?? [];
+    const last = changes[changes.length - 1];
+    // The app's own `revsDiff` may name other documents than it was asked about.
+    if (!last) return toChange({ id, seq: this.page.lastSeq, changes: rev ? [{ rev }] : [] });
+    if (changes.length === 1) return last;
+    return withLeaves(last, new RevisionSet(leavesOfAll(changes)).list());
+  }
+
+  /** @param entries - Those of one document. */
+  #handleUndelivered(entries: [Undelivered, ...Undelivered[]]): void {
     const { source, stats, log } = this.#params.context;
-    const { retryQueue } = this.#params.stages;
-    const { revision } = entry;
-    const { id, rev } = revision;
-    switch (entry.reason) {
-      case 'deferred':
-        retryQueue.defer(entry, this.#seqOf(revision));
-        if (!source.isRemote) retryQueue.deletionOrder.addFile(id, this.#earliestSeqOf(revision));
-        break;
-      case 'failed':
-        log.warn('A revision could not be fetched, and is queued for a retry', entry.error);
-        retryQueue.addFailed(revision, this.#seqOf(revision), entry.error);
-        break;
-      case 'missing':
-        log.debug(`The source reports ${id} as missing; it is queued for a retry`);
-        retryQueue.addMissing(revision, this.#seqOf(revision), missingError(revision, source));
-        break;
-      case 'omitted':
-        // PouchDB skips these too. A gateway may hide documents that the user must not read.
+    const { waiting } = this.#params.stages;
+    const change = this.#changeOf(entries[0].revision);
+    const failed = entries.find((entry) => entry.reason === 'failed');
+    const missing = entries.find((entry) => entry.reason === 'missing');
+    const deferred = entries.filter((entry) => entry.reason === 'deferred');
+    if (failed) {
+      log.warn('A revision could not be fetched, and is queued for a retry', failed.error);
+      waiting.addFailed(change, failed.error);
+    } else if (missing) {
+      log.debug(`The source reports ${change.id} as missing; it is queued for a retry`);
+      waiting.addMissing(change, missingError(missing.revision, source));
+    } else if (deferred.length > 0) {
+      for (const { history } of deferred) waiting.recordHistory(change.id, history);
+      waiting.defer(
+        change,
+        deferred.flatMap(({ files }) => files),
+      );
+    } else {
+      // PouchDB skips these too. A gateway may hide documents that the user must not read.
+      for (const { id, rev } of entries.map(({ revision }) => revision)) {
         log.warn(`Skipping ${id} at ${rev}, which the source or the filter has omitted`);
         stats.recordSkippedRevision(id, rev);
-    }
-  }
-
-  #seqOf({ id }: { id: string }): Seq {
-    return this.page.changes.find((change) => change.id === id)?.seq ?? this.page.lastSeq;
-  }
-
-  /** An edit may have moved a copy behind its original's deletion. PouchDB sends both at once. */
-  #earliestSeqOf(revision: RevisionRef): Seq {
-    const [first] = this.page.changes;
-    return first && generationOf(revision.rev) > 1 ? first.seq : this.#seqOf(revision);
-  }
-
-  /** Queues the revisions that have to wait for another leaf or for a file, and returns the rest. */
-  #withoutWaiting(docs: Doc[]): Doc[] {
-    const { retryQueue } = this.#params.stages;
-    if (this.origin === 'deferred' || !retryQueue.blocksCheckpoint) return docs;
-    const { deferred, deletionOrder } = retryQueue;
-    const retried = retryQueue.waitingLeaves({ includesBatch: false });
-    const earlyDeletions = new Set(deletionOrder.addDeletions(docs, this.page.changes));
-    const ready: Doc[] = [];
-    for (const [id, leaves] of groupById(docs, ({ _id }) => _id)) {
-      const earlyLeaves = findEarlyLeaves(leaves, retried.get(id) ?? []);
-      const joining = deferred.selectJoining(id, leaves);
-      for (const doc of leaves) {
-        if (earlyLeaves.includes(doc) || earlyDeletions.has(doc)) this.#hold(doc);
-        else if (joining.includes(doc)) this.#defer(doc);
-        else ready.push(doc);
       }
     }
-    deferred.removeReplaced(ready);
-    return ready;
   }
 
-  #hold(doc: Doc): void {
-    const { retryQueue } = this.#params.stages;
-    retryQueue.deferred.removeReplaced([doc]);
-    retryQueue.hold(doc, this.#seqOf(revisionOf(doc)));
+  /** Holds the documents that have to follow others, and returns those that may be sent now. */
+  #selectUploads(fetched: Doc[], { hasMore }: { hasMore: boolean }): Doc[] {
+    const { waiting } = this.#params.stages;
+    // An upload cannot be taken back, so a later state of its document must not pass it.
+    const isBehindUpload = ({ _id }: Doc) =>
+      this.origin !== 'deferred' && waiting.isInTransfer(_id);
+    for (const doc of fetched.filter(isBehindUpload)) waiting.hold(this.#changeOf(revisionOf(doc)));
+    const docs = [...this.#tombstones.splice(0), ...fetched.filter((doc) => !isBehindUpload(doc))];
+
+    const deletions = findDeletions(docs, this.page.changes);
+    if (hasMore) {
+      this.#tombstones = docs.filter(({ _id }) => deletions.has(_id));
+      return docs.filter(({ _id }) => !deletions.has(_id));
+    }
+    const unlisted = Array.from(deletions.values()).filter(({ isListed }) => !isListed);
+    for (const { change } of unlisted) waiting.holdUnlisted(change);
+    // A deletion that is retried has already waited for the earlier documents.
+    const mustWait = this.origin === 'feed' && waiting.outlastsBatch;
+    const listed = Array.from(deletions.values()).filter(({ isListed }) => isListed);
+    const held = mustWait ? listed : [];
+    for (const { change } of held) waiting.hold(change);
+    const heldIds = new Set([...unlisted, ...held].map(({ change }) => change.id));
+    return docs.filter(({ _id }) => !heldIds.has(_id));
   }
 
-  /** Defers a revision that has no large files to transfer itself. */
-  #defer(doc: Doc): void {
-    const leaf = { ...toLackingFiles(doc, []), isDeleted: doc._deleted };
-    this.#params.stages.retryQueue.defer(leaf, this.#seqOf(leaf.revision));
-  }
-
-  /** Queues every leaf of the failed documents. The next diff drops those that the target has. */
   #retryDocuments(failures: BulkDocsResult[]): void {
-    if (failures.length === 0) return;
-    const failuresById = new Map(failures.map((failure) => [failure.id, failure]));
-    for (const change of this.page.changes) {
-      const failure = failuresById.get(change.id);
-      if (!failure) continue;
-      this.#params.context.log.warn(
-        `The target did not accept ${change.id}; it is queued for a retry`,
+    const { context, stages } = this.#params;
+    for (const [failure] of groupBy(failures, ({ id }) => id).values()) {
+      if (!this.#isListed(failure.id)) continue;
+      context.log.warn(
+        `The target did not accept ${failure.id}; it is queued for a retry`,
         failure,
       );
-      for (const leaf of change.leaves)
-        this.#params.stages.retryQueue.addFailed(leaf, change.seq, failure);
+      stages.waiting.addFailed(this.#changeOf(failure), failure);
     }
+  }
+
+  /** A wrapper may have renamed documents, which then cannot be read again. */
+  #isListed(id: string): boolean {
+    return this.page.changes.some((change) => change.id === id);
   }
 
   /**
@@ -232,9 +250,9 @@ export class Batch {
     const retriedIds = new Set<string>();
     for (const [index, change] of changes.entries()) {
       if (!deniedIds.has(change.id)) continue;
-      const isRetry = change.leaves.some((leaf) => stages.retryQueue.has(leaf));
+      const isRetry = this.origin === 'retries';
       if (isRetry || !changes.slice(index, index + batchSize).some(mayBeParent)) continue;
-      for (const leaf of change.leaves) stages.retryQueue.addLate(leaf, change.seq);
+      stages.waiting.hold(change);
       retriedIds.add(change.id);
     }
     return withoutDocuments(result, retriedIds);
@@ -242,34 +260,37 @@ export class Batch {
 
   /**
    * A document may be denied only because it has passed a deferred parent. So it is not reported
-   * yet, and is sent again after the deferred revisions.
+   * yet, and is sent again after the deferred documents.
    */
   #deferDenials(result: BatchWriteResult): BatchWriteResult {
-    const { retryQueue } = this.#params.stages;
-    if (retryQueue.deferred.isEmpty) return result;
-    const deniedIds = new Set(result.results.filter(mayDependOnOrder).map(({ id }) => id));
-    // A wrapper may have renamed documents, which then cannot be read again.
-    const isListed = (docId: string) => this.page.changes.some(({ id }) => id === docId);
-    const docs = result.docs.filter(({ _id }) => deniedIds.has(_id) && isListed(_id));
-    for (const doc of docs) this.#defer(doc);
-    return withoutDocuments(result, new Set(docs.map(({ _id }) => _id)));
+    const { waiting } = this.#params.stages;
+    const denials = result.results.filter(mayDependOnOrder).filter(({ id }) => this.#isListed(id));
+    if (denials.length === 0 || !waiting.hasDeferred) return result;
+    for (const denial of denials) waiting.defer(this.#changeOf(denial), []);
+    return withoutDocuments(result, new Set(denials.map(({ id }) => id)));
   }
 
   /** Returns a failure that retrying single documents cannot resolve, if there is one. */
   #findFatalFailure(failures: BulkDocsResult[], docs: Doc[]): BulkDocsResult | undefined {
-    // A wrapper of the target may rename documents. Their failures cannot be queued.
-    const unknownFailure = failures.find(
-      ({ id }) => !this.page.changes.some((change) => change.id === id),
-    );
+    const unknownFailure = failures.find(({ id }) => !this.#isListed(id));
     if (unknownFailure) return unknownFailure;
+    if (failures.length < docs.length) this.#params.failureRun.end();
+    else if (this.#endsRun(failures)) return failures[0];
+    return undefined;
+  }
+
+  #findFatalRead(undelivered: Undelivered[]): Error | undefined {
+    const failures = undelivered.filter((entry) => entry.reason === 'failed');
+    return this.#endsRun(failures.map(({ revision }) => revision)) ? failures[0]?.error : undefined;
+  }
+
+  /** Whether too many documents have now failed in a row. Retries have their own backoff. */
+  #endsRun(failures: { id: string }[]): boolean {
     const { failureRun, stages } = this.#params;
-    if (failures.length < docs.length) {
-      failureRun.end();
-      return undefined;
-    }
-    // Retries have their own backoff.
-    const isNew = ({ id, rev = '' }: BulkDocsResult) => !stages.retryQueue.has({ id, rev });
-    return failureRun.add(failures.filter(isNew));
+    const newIds = new Set(
+      failures.map(({ id }) => id).filter((id) => !stages.waiting.isFailing(id)),
+    );
+    return newIds.size > 0 && failureRun.add(newIds.size);
   }
 
   /**

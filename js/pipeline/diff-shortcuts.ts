@@ -2,14 +2,12 @@
 // ends with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
 //
 // The comparison of pulled revisions is only postponed. See replication/echoes.ts.
-import { messageOf } from '../core/errors.js';
 import { totalStubBytes } from '../databases/common/attachment-stubs.js';
-import { toErrorResult } from '../protocol/bulk-docs.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
-import { attachmentsOf, leavesOfAll, revisionKey } from '../protocol/revisions.js';
+import { attachmentsOf, leavesOfAll } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { BulkDocsResult, Change, Doc } from '../protocol/types.js';
+import type { Change, Doc } from '../protocol/types.js';
 import { utf8Length } from '../util/json.js';
 import { maxQueuedChangesOf } from './batch-limits.js';
 import type { TransferContext } from './context.js';
@@ -34,8 +32,6 @@ export interface DiffHints {
   hasRunBefore?: boolean;
   /** An earlier attempt has failed, so every change is compared until the end of the feed. */
   isRetry?: boolean;
-  /** See `RetryQueue.listFailuresToPass`. */
-  failuresToPass?: Map<string, unknown>;
   /** Only for a push to a server. */
   uploads?: UploadHints;
   /** See `Echoes`. */
@@ -47,7 +43,6 @@ export interface DiffHints {
 export class DiffShortcuts {
   readonly #context: TransferContext;
   readonly #diff: DiffFunction;
-  #failuresToPass: DiffHints['failuresToPass'];
   #hints: DiffHints;
   #comparesUpToSeq = 0;
   /** The changes that {@link #isStillEmpty} was asked about. */
@@ -56,7 +51,6 @@ export class DiffShortcuts {
   constructor(context: TransferContext, diff: DiffFunction, hints: DiffHints) {
     this.#context = context;
     this.#diff = diff;
-    this.#failuresToPass = hints.failuresToPass;
     this.#hints = hints;
   }
 
@@ -76,26 +70,6 @@ export class DiffShortcuts {
     const { echoes, isRetry } = this.#hints;
     if (!echoes || isRetry || !this.#context.target.canSkipDiff) return changes;
     return changes.filter((change) => !echoes.postpone(change));
-  }
-
-  /** Returns the first of the changes that {@link diffUnlessFailing} would not compare. */
-  findFailing(changes: Change[]): Change | undefined {
-    if (!this.#failuresToPass?.size) return undefined;
-    return changes.find((change) => this.#earlierFailureOf(change));
-  }
-
-  forgetFailures(): void {
-    this.#failuresToPass = undefined;
-  }
-
-  /** Like {@link diff}, but the documents that have ended an earlier attempt fail without a request. */
-  async diffUnlessFailing(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
-    if (!this.#failuresToPass?.size) return this.diff(changes, signal);
-    const failed = changes.flatMap((change) => this.#earlierFailureOf(change) ?? []);
-    const failedIds = new Set(failed.map(({ id }) => id));
-    const others = changes.filter(({ id }) => !failedIds.has(id));
-    const result = await this.diff(others, signal);
-    return { ...result, failed: [...failed, ...result.failed] };
   }
 
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
@@ -123,15 +97,6 @@ export class DiffShortcuts {
     const result = await this.#diff(changes, signal);
     stats.recordWait('diff', startedAt);
     return result;
-  }
-
-  #earlierFailureOf(change: Change): BulkDocsResult | undefined {
-    const errors = change.leaves.map((leaf) => this.#failuresToPass?.get(revisionKey(leaf)));
-    const error = errors.find(Boolean);
-    if (!error) return undefined;
-    // The message already names the document.
-    const message = messageOf(error);
-    return { ...toErrorResult(change, error), message, reason: message };
   }
 
   async #isStillEmpty(changes: Change[]): Promise<boolean> {

@@ -12,17 +12,19 @@ import {
 import type {
   Downloader,
   DownloaderOptions,
-  EditFollower,
   FetchJob,
   FetchResult,
 } from '../databases/common/downloader.js';
+import { FailureRun } from '../databases/common/failure-run.js';
+import { withWholeDocuments } from '../databases/common/fetch-results.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { hasOpenIndex } from '../pouchdb-internals/indexes.js';
 import { isLive } from '../pouchdb-internals/members.js';
+import { toErrorResult } from '../protocol/bulk-docs.js';
 import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
 import type { DiffResult } from '../protocol/diff-result.js';
-import { leavesOf, toChange } from '../protocol/revisions.js';
+import { toChange } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, FeedRow, RawFeedRow, Seq } from '../protocol/types.js';
 import {
@@ -38,7 +40,6 @@ import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './batch-lim
 import type { TransferContext } from './context.js';
 import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
 import { type DiffHints, DiffShortcuts } from './diff-shortcuts.js';
-import { FailureRun } from './failure-run.js';
 import type { Stages } from './stages.js';
 
 /** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */
@@ -60,7 +61,9 @@ export interface PipelineOptions {
   hints?: DiffHints;
   /** Only compare the changes, without fetching any documents. */
   isDiffOnly?: boolean;
-  /** Let other documents pass revisions with large files. The plain route ignores this. */
+  /** End with the feed, even if documents are still waiting. */
+  skipsRetries?: boolean;
+  /** Let other documents pass those with large files. The plain route ignores this. */
   defersFiles?: boolean;
   prepareQuorumCheck?: DeferredTransferOptions['prepareQuorumCheck'];
   onDocumentFailed?: DeferredTransferOptions['onDocumentFailed'];
@@ -97,8 +100,8 @@ export class Pipeline {
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
   readonly #failureRun = new FailureRun();
-  /** Only for a local source. A server is asked with `latest=true` instead. */
-  #editFollower: EditFollower | undefined;
+  /** The sequence of a local source before its feed was read. */
+  #startSeq: number | undefined;
   /** Starts at the end of the feed, so that files do not compete with a backlog of notes. */
   #deferredTransfer: DeferredTransfer | undefined;
   /** Whether the latest batch that was taken had deferred revisions. */
@@ -119,7 +122,6 @@ export class Pipeline {
   /** Whether a live feed has rows that wait for the caller. */
   #hasWaitingEdits = false;
   #changeCount = 0;
-  #hasTestedRecovery = false;
   /** The changes after the latest page that was taken, if the source reports them. */
   #pendingChanges: number | null = null;
   #failure: { error: unknown } | undefined;
@@ -161,13 +163,14 @@ export class Pipeline {
   }
 
   /**
-   * Returns the next batch. Finish the previous one first. Retries and deferred revisions are
+   * Returns the next batch. Finish the previous one first. Retries and deferred documents are
    * returned as further batches.
    *
-   * @throws if the feed has failed, a queued revision has no tries left, or the signal aborts.
+   * @throws if the feed has failed, a waiting document has no tries left, or the signal aborts.
    */
   async nextBatch({ onIdle, onSkipped }: NextBatchCallbacks = {}): Promise<Batch> {
-    const { retryQueue } = this.#options.stages;
+    const { stages, skipsRetries } = this.#options;
+    const { waiting } = stages;
     let hasReportedIdle = false;
     this.#isCallerBusy = false;
     this.#consumed.notifyAll();
@@ -189,23 +192,23 @@ export class Pipeline {
       if (deferredBatch) return deferredBatch;
 
       const mayRetry = this.#mayQueueRetries({ isCaughtUp: onIdle !== undefined });
-      const retryDelayMs = mayRetry ? retryQueue.due().waitMs : undefined;
+      const retryDelayMs = mayRetry ? waiting.due().waitMs : undefined;
       if (retryDelayMs === 0) {
         await this.#queueRetries();
         hasReportedIdle = false;
         continue;
       }
-      const mayEnd = this.#isLive || !retryQueue.blocksCheckpoint;
+      const mayEnd = this.#isLive || waiting.isEmpty || skipsRetries;
       if (next && (mayEnd || !next.page.isEnd)) return this.#dequeue(next);
       if (this.#failure) throw this.#failure.error;
 
       // A revision that is only missing will probably appear soon, so that does not count as idle.
-      const isIdle = retryDelayMs === undefined || retryQueue.firstError !== undefined;
-      const hasWork = this.#hasWaitingEdits || !retryQueue.deferred.isEmpty;
+      const isIdle = retryDelayMs === undefined || waiting.firstError !== undefined;
+      const hasWork = this.#hasWaitingEdits || waiting.hasDeferred;
       if (onIdle && isIdle && !hasWork && !hasReportedIdle) {
         hasReportedIdle = true;
-        retryQueue.takeUnreportedError();
-        onIdle(retryQueue.firstError);
+        waiting.takeUnreportedError();
+        onIdle(waiting.firstError);
       }
       await this.#produced.wait(this.#signal, retryDelayMs);
     }
@@ -220,7 +223,7 @@ export class Pipeline {
 
   /** Ends all backoffs, and checks the feed for changes at once. */
   pollNow(isNewNetwork: boolean): void {
-    this.#options.stages.retryQueue.retryNow();
+    this.#options.stages.waiting.retryNow();
     this.#produced.notifyAll();
     this.#reader.pollNow(isNewNetwork);
   }
@@ -249,13 +252,9 @@ export class Pipeline {
   }
 
   async #readFeed(): Promise<void> {
-    const { source, target, options } = this.#context;
-    const { revisionTrees } = source;
-    if (revisionTrees) {
-      const startSeq = await source.updateSeq();
-      const onReplaced = (seq: number) => this.#shortcuts.compareUpTo(seq);
-      this.#editFollower = revisionTrees.followEdits({ options, startSeq, onReplaced });
-    }
+    const { source, target } = this.#context;
+    if (source.revisionTrees) this.#startSeq = await source.updateSeq();
+    await this.#waitForDueRetries();
     let isCaughtUp = false;
     let isFirstBatch = true;
     while (true) {
@@ -271,11 +270,6 @@ export class Pipeline {
         if (isCaughtUp) await this.#letEchoesAccumulate(listed);
         continue;
       }
-
-      const failing = this.#hasTestedRecovery
-        ? undefined
-        : this.#shortcuts.findFailing(page.changes);
-      if (failing) await this.#testRecovery(failing);
 
       this.#skippedSeq = undefined;
       this.#changeCount += page.changes.length;
@@ -366,14 +360,14 @@ export class Pipeline {
     const diff = awaitLater(
       this.#waitBeforeDiff(changes, started.promise).then(() =>
         origin === 'feed'
-          ? this.#shortcuts.diffUnlessFailing(changes, signal)
+          ? this.#diffUnlessFailing(changes)
           : this.#shortcuts.diff(changes, signal),
       ),
     );
     const fetchJob = this.#lastEnqueue.then(async () => {
       // The request for the next page goes first. It would wait on the uplink behind those for documents.
       if (changes.length > BUILTIN_BATCH_SIZE) await yieldToEventLoop();
-      return this.#enqueueMissing(await diff);
+      return this.#enqueueMissing(changes, await diff, origin);
     });
     this.#lastEnqueue = whenSettled(fetchJob).then(this.#options.onPrefetch);
 
@@ -383,8 +377,6 @@ export class Pipeline {
     const onFinish = () => {
       this.#unfinished.delete(entry);
       finished.resolve();
-      // A batch of retries does not list all leaves of its documents.
-      if (!context.source.isRemote && origin === 'feed') stages.retryQueue.removeRelisted(changes);
       return this.#recordFinished(page);
     };
     return new Batch({
@@ -414,15 +406,35 @@ export class Pipeline {
       : earlierBatches;
   }
 
-  #enqueueMissing(diff: DiffResult): FetchJob | undefined {
+  /** The documents that keep failing are left to their retries, and fail without a request. */
+  async #diffUnlessFailing(changes: Change[]): Promise<DiffResult> {
+    const { waiting } = this.#options.stages;
+    const failing = changes.filter((change) => waiting.lastingErrorOf(change) !== undefined);
+    const failed = failing.map((change) => toErrorResult(change, waiting.lastingErrorOf(change)));
+    const others = changes.filter((change) => !failing.includes(change));
+    const result = await this.#shortcuts.diff(others, this.#signal);
+    return { ...result, failed: [...failed, ...result.failed] };
+  }
+
+  #enqueueMissing(
+    changes: Change[],
+    diff: DiffResult,
+    origin: 'feed' | 'retries',
+  ): FetchJob | undefined {
+    const { source, options } = this.#context;
     const revisions = diff.missing.list();
     if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
-    const editFollower = this.#editFollower;
-    if (!editFollower) return this.#downloader.enqueue(revisions);
-    return this.#downloader.enqueue(revisions, async (read) => {
-      const current = await editFollower.refresh(read, this.#processedSeq);
-      return this.#deferLargeUploads(current, diff);
+    const refresh = source.revisionTrees?.followEdits({
+      options,
+      changes,
+      // An earlier attempt may have listed a retry.
+      startSeq: origin === 'feed' ? this.#startSeq : undefined,
+      onReplaced: (seq) => this.#shortcuts.compareUpTo(seq),
     });
+    if (!refresh) return this.#downloader.enqueue(revisions);
+    return this.#downloader.enqueue(revisions, async (read) =>
+      this.#deferLargeUploads(await refresh(read), diff),
+    );
   }
 
   /** Resolves once all batches so far that have one of these documents are finished. */
@@ -439,21 +451,25 @@ export class Pipeline {
     this.#wasDeferredLast = false;
     this.#pendingChanges = batch.page.pending ?? this.#pendingChanges;
     this.#consumed.notifyAll();
-    this.#options.stages.retryQueue.startBatch(batch.page.changes);
+    const { waiting } = this.#options.stages;
+    if (batch.origin === 'feed') waiting.startBatch(batch.page.changes);
+    else waiting.startRetry(batch.page.changes);
     return batch;
   }
 
   async #recordFinished({ changes, lastSeq }: ChangesPage): Promise<void> {
-    const { retryQueue } = this.#options.stages;
+    const { waiting } = this.#options.stages;
     const { progress } = this.#context.stats;
-    retryQueue.finishBatch();
+    waiting.finishBatch();
     this.#processedSeq = lastSeq;
     await this.#removeSupersededRetries(changes);
     const ids = changes.map(({ id }) => id);
-    progress.finishBatch(ids, retryQueue.selectWaiting(ids), retryQueue.heldIds());
+    const waitingIds = new Set(ids.filter((id) => waiting.has(id)));
+    progress.finishBatch(ids, waitingIds, waiting.heldDeletionIds());
+    this.#consumed.notifyAll();
   }
 
-  // Deferred revisions
+  // Deferred documents
 
   async #deferLargeUploads(read: FetchResult, { missing }: DiffResult): Promise<FetchResult> {
     const { context, stages, defersFiles, signal } = this.#options;
@@ -467,10 +483,10 @@ export class Pipeline {
       context.stats.progress.expectFiles(lacking);
       undelivered.push({ reason: 'deferred', ...lacking });
     }
-    return { docs: read.docs.filter((doc) => !large.has(doc)), undelivered };
+    return withWholeDocuments({ docs: read.docs, undelivered });
   }
 
-  /** Keeps the transfer of deferred revisions going, and returns a batch if some have arrived. */
+  /** Keeps the transfer of deferred documents going, and returns a batch if some have arrived. */
   #pollDeferred({ isAtEnd }: { isAtEnd: boolean }): Batch | undefined {
     const { context, stages, defersFiles, signal } = this.#options;
     if (isAtEnd && defersFiles) {
@@ -492,7 +508,7 @@ export class Pipeline {
       pending: this.#pendingChanges,
       isEnd: false,
     };
-    stages.retryQueue.startBatch(changes);
+    stages.waiting.startRetry(changes);
     return new Batch({
       page,
       diff: Promise.resolve(group.diff),
@@ -517,31 +533,35 @@ export class Pipeline {
   #queueLateRow(row: RawFeedRow): void {
     const change = Object.assign(row, { seq: row.seq ?? this.#processedSeq });
     if (this.#signal.aborted || !this.#filter(change)) return;
-    const { retryQueue } = this.#options.stages;
-    for (const revision of leavesOf(change)) retryQueue.addLate(revision, change.seq);
+    this.#options.stages.waiting.addLate(toChange(change));
     this.#produced.notifyAll();
   }
 
   /** A one-shot replication retries before its end page, and a live one however busy it is. */
   #mayQueueRetries({ isCaughtUp }: { isCaughtUp: boolean }): boolean {
-    const { retryQueue } = this.#options.stages;
-    if (retryQueue.isEmpty || this.#queue.some(({ origin }) => origin === 'retries')) return false;
+    const { stages, skipsRetries } = this.#options;
+    const { waiting } = stages;
+    if (waiting.isEmpty || skipsRetries) return false;
+    // Those rows may change a waiting document, or precede a held deletion.
+    if (this.#hasWaitingEdits) return false;
+    if (this.#queue.some(({ origin }) => origin === 'retries')) return false;
     if (!this.#isLive) return this.#queue[0]?.page.isEnd ?? false;
-    return !this.#failure && (isCaughtUp || retryQueue.hasDueEntries);
+    return !this.#failure && (isCaughtUp || waiting.hasDueRetries);
   }
 
-  /** Queues the revisions that are due as one batch. */
+  /** Queues the documents that are due as one batch. */
   async #queueRetries(): Promise<void> {
-    const { retryQueue } = this.#options.stages;
+    const { waiting } = this.#options.stages;
     // The target may have received a descendant in another way.
-    await this.#removeSupersededRetries(retryQueue.due().changes);
+    await this.#removeSupersededRetries(waiting.due().changes);
     if (this.#signal.aborted) return;
-    const changes = retryQueue.isEmpty ? [] : retryQueue.takeDue();
+    const changes = waiting.isEmpty ? [] : waiting.takeDue();
     if (changes.length > 0) {
       this.#queueRetryBatch(changes);
     } else if (this.#queue.length === 0) {
-      // The retry queue may now be empty, in which case the checkpoint can advance.
+      // Nothing may be waiting any more, in which case the checkpoint can advance.
       this.#skippedSeq ??= this.#processedSeq;
+      this.#consumed.notifyAll();
     }
   }
 
@@ -554,27 +574,23 @@ export class Pipeline {
   }
 
   /**
-   * Tries the first of the documents that have ended an earlier attempt. If it succeeds, the server
-   * has recovered, so later documents must not pass the others.
+   * Lets a live replication retry what an earlier attempt has left. If that succeeds, the server has
+   * recovered, so later documents must not pass it.
    */
-  async #testRecovery(change: Change): Promise<void> {
-    this.#hasTestedRecovery = true;
-    // Until the current batch is finished, `#processedSeq` is that of an earlier one.
-    await Promise.all(Array.from(this.#unfinished, ({ finished }) => finished));
-    this.#queueRetryBatch([change]);
-    this.#produced.notifyAll();
-    await this.#waitForBatchesWith([change]);
-    const waitingIds = this.#options.stages.retryQueue.selectWaiting([change.id]);
-    if (waitingIds.size === 0) this.#shortcuts.forgetFailures();
+  async #waitForDueRetries(): Promise<void> {
+    const { waiting } = this.#options.stages;
+    const isRetrying = () => waiting.hasDueRetries || this.#unfinished.size > 0;
+    while (this.#isLive && isRetrying() && !this.#signal.aborted)
+      await this.#consumed.wait(this.#signal);
   }
 
   /** A pulled revision needs no retry once the target has a descendant. */
   async #removeSupersededRetries(changes: Change[]): Promise<void> {
-    const { retryQueue } = this.#options.stages;
+    const { waiting } = this.#options.stages;
     const { source, target } = this.#context;
     const { revisionTrees } = target;
-    if (retryQueue.isEmpty || !source.isRemote || !revisionTrees) return;
-    await retryQueue.removeSuperseded(changes, (revision) => revisionTrees.hasDescendant(revision));
+    if (waiting.isEmpty || !source.isRemote || !revisionTrees) return;
+    await waiting.removeSuperseded(changes, (revision) => revisionTrees.hasDescendant(revision));
   }
 }
 

@@ -10,7 +10,6 @@ import type { Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { createChildController } from '../util/async.js';
 import type { TransferContext } from './context.js';
-import { LeafCollector } from './leaf-collector.js';
 import type { Stages } from './stages.js';
 
 /** Learns which revisions the server has, before they are written. */
@@ -66,14 +65,9 @@ async function transfer(
   };
 
   const job = downloader.enqueue(missing.list());
-  const collector = new LeafCollector();
-  // The leaf that has not arrived may be the winner, so the others are not written either.
-  const incompleteIds = new Set<string>();
   while (job.hasMore && !signal.aborted) {
-    const result = await job.next(false);
-    for (const { revision } of result.undelivered) incompleteIds.add(revision.id);
-    const docs = collector.add(result.docs, missing, job);
-    await write(docs.filter(({ _id }) => !incompleteIds.has(_id)));
+    const { docs } = await job.next(false);
+    await write(docs);
   }
   return stored;
 }

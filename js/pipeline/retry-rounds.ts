@@ -3,18 +3,18 @@
 //
 // A round tries the oldest document, which keeps the order if the server has recovered. If that
 // fails, it tries one other, so that a bad document cannot block the rest. All follow a success.
-import { MAX_RETRY_DELAY_MS } from '../http/retry.js';
-
-/** The first delay before a failed revision is retried. Quick retries have already failed. */
-const INITIAL_BACKOFF_MS = 4_000;
+import { type Backoff, MIN_WORK_DELAY_MS, workDelayOf } from '../http/backoff.js';
 
 export class RetryRounds {
+  readonly #backoff: Backoff;
   #nextSelection: 'oldest' | 'other' | 'all' = 'oldest';
   #dueAt = 0;
-  /** The number of the next round, starting at 1. */
-  #round = 1;
   /** The documents that were tried alone since the latest success. */
   readonly #triedIds = new Set<string>();
+
+  constructor(backoff: Backoff) {
+    this.#backoff = backoff;
+  }
 
   /** The time of the next try, as a value of `performance.now()`. */
   get dueAt(): number {
@@ -23,9 +23,9 @@ export class RetryRounds {
 
   /** Call this when a document fails while no other one is failing. */
   restart(): void {
-    this.#round = 0;
     this.#triedIds.clear();
-    this.#endRound();
+    this.#nextSelection = 'oldest';
+    this.#dueAt = performance.now() + MIN_WORK_DELAY_MS;
   }
 
   retryNow(): void {
@@ -55,8 +55,7 @@ export class RetryRounds {
 
   /** The backoff counts from the end of a try, which may have taken longer than it. */
   recordFailure(id: string): void {
-    if (this.#triedIds.has(id) && this.#nextSelection === 'oldest')
-      this.#dueAt = afterBackoff(this.#round);
+    if (this.#triedIds.has(id) && this.#nextSelection === 'oldest') this.#endRound();
   }
 
   recordSuccess(id: string): void {
@@ -66,14 +65,7 @@ export class RetryRounds {
   }
 
   #endRound(): void {
-    this.#round += 1;
     this.#nextSelection = 'oldest';
-    this.#dueAt = afterBackoff(this.#round);
+    this.#dueAt = performance.now() + workDelayOf(this.#backoff);
   }
-}
-
-/** Returns the time of the next try, as a value of `performance.now()`. */
-export function afterBackoff(failureCount: number): number {
-  const delayMs = failureCount < 1 ? 0 : INITIAL_BACKOFF_MS * 2 ** (failureCount - 1);
-  return performance.now() + Math.min(delayMs, MAX_RETRY_DELAY_MS);
 }

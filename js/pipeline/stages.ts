@@ -1,18 +1,19 @@
 // The parts of a pipeline that outlive an attempt, so that the next attempt keeps their state, such
 // as the adapted request sizes.
+import { backoffOf } from '../http/backoff.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
 import type { TransferContext } from './context.js';
-import { RetryQueue } from './retry-queue.js';
+import { WaitingDocuments } from './waiting-documents.js';
 import { DocumentWriter, type WriteListener } from './writer.js';
 
 export interface Stages {
   readonly diff: DiffFunction;
   readonly writer: DocumentWriter;
-  readonly retryQueue: RetryQueue;
+  readonly waiting: WaitingDocuments;
 }
 
 export interface StageOptions {
-  /** Keep retrying failed revisions with a backoff, instead of failing the attempt. */
+  /** Keep retrying failed documents with a backoff, instead of failing the attempt. */
   retriesInBackground?: boolean;
   onWritten?: WriteListener;
 }
@@ -22,6 +23,11 @@ export function createStages(context: TransferContext, options: StageOptions = {
   return {
     diff,
     writer: new DocumentWriter(context, diff, options.onWritten),
-    retryQueue: new RetryQueue(options.retriesInBackground ?? false),
+    waiting: new WaitingDocuments({
+      retriesInBackground: options.retriesInBackground ?? false,
+      backoff: backoffOf(context.options, context.log),
+      isSourceRemote: context.source.isRemote,
+      isTargetRemote: context.target.isRemote,
+    }),
   };
 }

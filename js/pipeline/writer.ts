@@ -65,7 +65,7 @@ export class DocumentWriter {
     request: WriteRequest,
     { onConfirmed, onFailed }: WriteCallbacks = {},
   ): Promise<WriteResult> {
-    const { docs } = request;
+    const { docs, deletionIds } = request;
     const { target, options, stats } = this.#context;
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
     // A wrapper may divide the documents into several calls, and a replacement makes none.
@@ -78,7 +78,7 @@ export class DocumentWriter {
         this.#onWritten?.(revisions);
         if (!tally.isComplete) onConfirmed?.(originalsOf(writtenDocs, docs));
       };
-      const tally = new WriteTally(sentDocs, onResponse, onFailed);
+      const tally = new WriteTally(sentDocs, { deletionIds, onResponse, onFirstFailure: onFailed });
       const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor });
       calls.push({ sentDocs, tally, fatalError });
       return tally.results;

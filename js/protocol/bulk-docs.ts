@@ -4,7 +4,7 @@ import { badShapeError, inspectError, type RequestContext } from '../core/errors
 import { getNumber, getString, isArray, isRecord } from '../util/guards.js';
 import { isDesignDocId } from './paths.js';
 import { attachmentsOf, revisionOf } from './revisions.js';
-import type { Attachment, BulkDocsResult, Doc } from './types.js';
+import type { Attachment, BulkDocsResult, Doc, WholeDocument } from './types.js';
 
 /** The fields of an attachment that PouchDB uploads (`cleanDocs` in pouchdb-core). */
 const UPLOADED_FIELDS = ['data', 'digest', 'content_type', 'length', 'revpos', 'stub'];
@@ -24,17 +24,20 @@ export function uploadedAttachmentsOf(doc: Doc): [string, Attachment][] {
  *
  * @param batchSize - The `batch_size` that PouchDB would use.
  */
-export function splitAtDesignDocs(docs: Doc[], batchSize: number): Doc[][] {
-  const groups: Doc[][] = [];
+export function splitAtDesignDocs(
+  documents: WholeDocument[],
+  batchSize: number,
+): WholeDocument[][] {
+  const groups: WholeDocument[][] = [];
   let groupStart = 0;
-  for (const [index, doc] of docs.entries()) {
-    if (!isDesignDocId(doc._id) || index < groupStart) continue;
+  for (const [index, leaves] of documents.entries()) {
+    if (!isDesignDocId(leaves[0]._id) || index < groupStart) continue;
     const batchEnd = index - (index % batchSize) + batchSize;
-    const start = doc.validate_doc_update ? index : groupStart;
-    groups.push(docs.slice(groupStart, start), docs.slice(start, batchEnd));
+    const start = leaves.some((doc) => doc.validate_doc_update) ? index : groupStart;
+    groups.push(documents.slice(groupStart, start), documents.slice(start, batchEnd));
     groupStart = batchEnd;
   }
-  return [...groups, docs.slice(groupStart)];
+  return [...groups, documents.slice(groupStart)];
 }
 
 /**

@@ -1,5 +1,6 @@
 // Conversions between documents, changes, diffs and lists of revisions.
-import { flatMap } from '../util/lists.js';
+import { flatMap, groupBy } from '../util/lists.js';
+import { isDesignDocId } from './paths.js';
 import type {
   Attachment,
   Change,
@@ -10,6 +11,7 @@ import type {
   RevisionRef,
   RevsDiff,
   RevsDiffRequest,
+  WholeDocument,
 } from './types.js';
 
 /** Returns a key that identifies a revision in maps and sets. */
@@ -30,6 +32,19 @@ export function toChange(row: FeedRow): Change {
   return { id: row.id, leaves: leavesOf(row), seq: row.seq, row };
 }
 
+/** Returns a change of the same document and position, with other leaves. */
+export function withLeaves({ row }: Change, leaves: readonly RevisionRef[]): Change {
+  return toChange({ ...row, changes: leaves.map(({ rev }) => ({ rev })) });
+}
+
+/**
+ * Whether all leaves of a document are tombstones. A design document does not count: it holds none
+ * of the user's data, and a validator that was removed should not deny the documents behind it.
+ */
+export function isDeletion({ id, row }: Change): boolean {
+  return Boolean(row.deleted) && !isDesignDocId(id);
+}
+
 export function leavesOfAll(rows: readonly DocLeaves[]): RevisionRef[] {
   return flatMap(rows, ({ leaves }) => leaves);
 }
@@ -40,6 +55,17 @@ export function toDocLeaves(revision: RevisionRef): DocLeaves {
 
 export function docsToLeaves(docs: readonly Doc[]): DocLeaves[] {
   return docs.map(revisionOf).map(toDocLeaves);
+}
+
+/** Returns one entry for each document, in the order in which they first appear. */
+export function groupRevisions(revisions: readonly RevisionRef[]): DocLeaves[] {
+  const groups = groupBy(revisions, ({ id }) => id);
+  return Array.from(groups, ([id, leaves]) => ({ id, leaves }));
+}
+
+/** Returns the leaves of each document, in the order in which the documents first appear. */
+export function groupLeaves(docs: readonly Doc[]): WholeDocument[] {
+  return Array.from(groupBy(docs, ({ _id }) => _id).values());
 }
 
 /** Returns the number before the dash: 3 for `3-abc`. */

@@ -88,6 +88,12 @@ export interface Doc extends NewDoc {
   _attachments?: Record<string, Attachment>;
 }
 
+/**
+ * All leaves of one document that a target lacks. They are written together, because another device
+ * that sees only one half of a resolved conflict may resolve it the other way.
+ */
+export type WholeDocument = readonly [Doc, ...Doc[]];
+
 /** An entry of a `_bulk_get` request. */
 export interface BulkGetEntry {
   readonly id: string;

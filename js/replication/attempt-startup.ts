@@ -88,7 +88,6 @@ export class AttemptStartup {
   readonly #options: StartupOptions;
   readonly #direction: Direction;
   readonly #feedGuard: FeedGuard;
-  readonly #failuresToPass: Map<string, unknown>;
   /** The pipeline that was started from a guess. */
   #speculative: RunningPipeline | undefined;
   #priorityRevisions: Promise<RevisionSet> | undefined;
@@ -106,7 +105,6 @@ export class AttemptStartup {
     this.#options = options;
     this.#direction = options.direction;
     this.#feedGuard = options.direction.createFeedGuard(options.signal);
-    this.#failuresToPass = options.direction.stages.retryQueue.listFailuresToPass();
   }
 
   /** Whether the attempt has got as far as a write that PouchDB only sends after `active`. */
@@ -143,7 +141,7 @@ export class AttemptStartup {
 
     throwIfAborted(this.#options.signal);
     const { since, sharesSession: hasRunBefore } = startingPoint;
-    const resumeSeq = this.#direction.stages.retryQueue.resume(checkpointer.fingerprint);
+    const resumeSeq = this.#direction.stages.waiting.resume(checkpointer.fingerprint);
     this.#isWritingEarlyCheckpoint = this.#feedGuard.needsEarlyCheckpoint;
     if (this.#isWritingEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
     this.#isWritingEarlyCheckpoint = false;
@@ -527,7 +525,6 @@ export class AttemptStartup {
         isTargetEmpty,
         hasRunBefore,
         isRetry: this.#options.isRetry,
-        failuresToPass: this.#failuresToPass,
         uploads: observer?.hints,
         echoes,
         priorityRevisions: this.#priorityRevisions,

@@ -88,7 +88,7 @@ export class Attempt implements PushAttempt {
   }
 
   get hasDeferred(): boolean {
-    return !this.#direction.stages.retryQueue.deferred.isEmpty;
+    return this.#direction.stages.waiting.hasDeferred;
   }
 
   get isRunning(): boolean {
@@ -133,9 +133,9 @@ export class Attempt implements PushAttempt {
     }
   }
 
-  /** Whether a revision is deferred or waits for a retry, so that the checkpoint cannot advance. */
+  /** Whether a document is waiting, so that the checkpoint cannot advance. */
   get #isCheckpointBlocked(): boolean {
-    return this.#direction.stages.retryQueue.blocksCheckpoint;
+    return !this.#direction.stages.waiting.isEmpty;
   }
 
   /** Whether the next checkpoint includes a lookup, which the edits of a live push must not wait for. */
@@ -157,7 +157,7 @@ export class Attempt implements PushAttempt {
 
   /** Call this before further work. Without any, the end of the attempt or `onIdle` has the error. */
   #reportFailure(): void {
-    const error = this.#direction.stages.retryQueue.takeUnreportedError();
+    const error = this.#direction.stages.waiting.takeUnreportedError();
     if (error) this.#callbacks.onDocumentFailed(error);
   }
 
@@ -371,21 +371,21 @@ export class Attempt implements PushAttempt {
    */
   async #advance(seq: Seq, changes: Change[]): Promise<void> {
     const { source } = this.#direction.context;
-    const { retryQueue } = this.#direction.stages;
-    if (retryQueue.shouldRepeatDenied)
+    const { waiting } = this.#direction.stages;
+    if (waiting.shouldRepeatDenied)
       throw new RestartRequiredError('Documents were denied before an earlier one had arrived');
     const isBlocked = this.#isCheckpointBlocked;
     const stableSeq = await source.stableSeq(seq);
     const hasBecomeStable = this.#direction.updateSeqStability(stableSeq !== undefined);
     if (hasBecomeStable) {
-      retryQueue.clear();
+      waiting.startNewPass();
       throw new RestartRequiredError('Another tab may have written at earlier sequences');
     }
 
     if (stableSeq === undefined) {
       this.#checkpointer.touch();
     } else if (isBlocked) {
-      this.#checkpointer.touch((fingerprint) => retryQueue.setResumePoint(stableSeq, fingerprint));
+      this.#checkpointer.touch((fingerprint) => waiting.setResumePoint(stableSeq, fingerprint));
     } else {
       this.#checkpointer.save(stableSeq);
     }

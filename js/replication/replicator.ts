@@ -262,7 +262,7 @@ export class Replicator {
     const hasReachedEnd = phase.name === 'checkpointing' && phase.batch.page.isEnd;
     if (hasReachedEnd && !signal.aborted) this.#consecutiveRestarts = 0;
     // A new attempt only queues its failing documents again in the course of a batch.
-    const { firstError } = this.#direction.stages.retryQueue;
+    const { firstError } = this.#direction.stages.waiting;
     const isCurrent = firstError !== undefined || task.type === 'finishBatch';
     if (isCurrent && !signal.aborted) this.#showDocumentError(firstError);
     return result;
@@ -420,9 +420,9 @@ export class Replicator {
   }
 
   #emitChange({ info }: Extract<ReplicationEvent, { name: 'change' }>): void {
-    const { deferred } = this.#direction.stages.retryQueue;
+    const { waiting } = this.#direction.stages;
     const change = { ok: true, start_time: this.#startTime, ...info };
-    if (change.pending !== undefined) change.pending += deferred.countOthers(info.docs);
+    if (change.pending !== undefined) change.pending += waiting.countDeferredBesides(info.docs);
     this.#emitWithState('change', change);
   }
 

@@ -9,3 +9,18 @@ export function flatMap<Item, Result>(
   items.forEach((item) => toList(item).forEach((result) => results.push(result)));
   return results;
 }
+
+/** Like `Map.groupBy`, which older runtimes lack. The groups are in the order of their first items. */
+export function groupBy<Item>(
+  items: readonly Item[],
+  keyOf: (item: Item) => string,
+): Map<string, [Item, ...Item[]]> {
+  const groups = new Map<string, [Item, ...Item[]]>();
+  for (const item of items) {
+    const key = keyOf(item);
+    const group = groups.get(key);
+    if (group) group.push(item);
+    else groups.set(key, [item]);
+  }
+  return groups;
+}

@@ -1,19 +1,19 @@
 // The interface with which the documents of a database are read, with their attachments.
 import type { LackingFiles } from '../../core/progress.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
-import type { Doc, RevisionRef, Seq } from '../../protocol/types.js';
+import type { Change, Doc, RevisionRef } from '../../protocol/types.js';
 
 export interface DownloaderOptions {
   /** Nothing was ever written to the target, so it is not searched for attachments. */
   isTargetEmpty?: boolean;
   /** The app's `batch_size`. The planner chooses its own sizes. */
   batchSize?: number;
-  /** Report revisions with large files as `deferred`. This and the next two need the planner. */
+  /** Report documents with large files as `deferred`. This and the next two need the planner. */
   defersFiles?: boolean;
   /** Leave the link to other downloads while there are any. */
   isLowPriority?: boolean;
-  /** Is asked before an attachment's request. If it returns false, the revision has no result. */
-  isNeeded?: (revision: RevisionRef, digest: string | undefined) => boolean;
+  /** Is asked before an attachment's request. If it returns false, the document has no result. */
+  isNeeded?: (id: string, digests: (string | undefined)[]) => boolean;
   /**
    * No feed will report later edits, so the planner always reads with `latest=true`. That works with
    * any server, so it is not identified, and only its response shows whether it supports multipart.
@@ -40,46 +40,41 @@ export interface Downloader {
 }
 
 /**
- * Replaces the revisions that were edited since the feed listed them. The documents have stubs,
- * and may be in any order. Revisions that are still `missing` were edited again. If nothing
- * has changed, it may return `read` itself, which saves sorting it.
+ * Brings local documents up to date that were edited since the feed listed them. They have stubs,
+ * and may be in any order. A leaf that the filter excludes is `omitted`, one that is edited faster
+ * than it can be read is `missing`, and one without a body is left out. If nothing has changed, the
+ * result may be `read` itself, which saves sorting it.
  */
 export type Refresh = (read: FetchResult) => Promise<FetchResult>;
 
-/** Replaces local revisions that were edited after the feed listed them. */
-export interface EditFollower {
-  /**
-   * Returns `read` with the current leaves. One that the filter excludes is `omitted`, and one that
-   * is edited faster than it can be read is `missing`. A leaf without a body is left out.
-   *
-   * @param processedSeq - The changes up to here are finished.
-   */
-  refresh(read: FetchResult, processedSeq: Seq): Promise<FetchResult>;
-}
-
-export interface EditFollowerOptions {
+export interface RefreshOptions {
   options: ReplicateOptions;
-  /** The source's sequence before its feed was read. */
-  startSeq: number;
+  /** The rows that have listed the documents. */
+  changes: readonly Change[];
+  /** The source's sequence before those rows were read, if it is known. */
+  startSeq?: number;
   /** Is called if leaves up to this sequence were read in place of earlier revisions. */
   onReplaced?: (seq: number) => void;
 }
 
-/** Delivers the revisions of one batch, ready to be written. */
+/** Delivers the documents of one batch, ready to be written. */
 export interface FetchJob {
   readonly hasMore: boolean;
   /**
    * Returns the next documents. Jobs must be consumed in the order in which they were created.
    *
-   * @param waitForAll - Wait for all revisions of the job, or for as many as fit into the buffer.
+   * @param waitForAll - Wait for all documents of the job, or for as many as fit into the buffer.
    *   Otherwise, documents are returned as soon as they are worth a write.
    * @throws {RestartRequiredError} if the planned route can no longer be used.
-   * @throws if the source fails for all revisions, or the signal aborts.
+   * @throws if the source fails for all documents, or the signal aborts.
    */
   next(waitForAll: boolean): Promise<FetchResult>;
 }
 
-/** The outcome for the next few revisions, in the order in which they were queued. */
+/**
+ * The outcome for the next few documents, in the order in which they were queued. A job delivers all
+ * leaves of a document in one result, or none of them if one is missing, failed or deferred.
+ */
 export interface FetchResult {
   /**
    * The documents with `_revisions` and attachments, ready for `bulkDocs` with `new_edits: false`.
@@ -98,5 +93,5 @@ export type Undelivered =
   | { reason: 'omitted'; revision: RevisionRef }
   /** It could not be fetched although the source responds. */
   | { reason: 'failed'; revision: RevisionRef; error: Error }
-  /** It was left for later, because it has large files. */
+  /** It was left for later, because its document has large files. */
   | ({ reason: 'deferred' } & LackingFiles);

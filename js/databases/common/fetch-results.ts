@@ -12,13 +12,25 @@ export function mergeResults(results: FetchResult[]): FetchResult {
   };
 }
 
+/** Removes the leaves of each document of which another leaf has to wait. */
+export function withWholeDocuments(result: FetchResult): FetchResult {
+  const waiting = result.undelivered.filter(({ reason }) => reason !== 'omitted');
+  if (waiting.length === 0) return result;
+  const waitingIds = new Set(waiting.map(({ revision }) => revision.id));
+  return { ...result, docs: result.docs.filter(({ _id }) => !waitingIds.has(_id)) };
+}
+
 export function missingOf({ undelivered }: FetchResult): Undelivered[] {
   return undelivered.filter(({ reason }) => reason === 'missing');
 }
 
-export function toResult(
-  reads: { revision: RevisionRef; outcome: RevisionOutcome }[],
-): FetchResult {
+/** What a response says about a revision. */
+export interface RevisionRead {
+  revision: RevisionRef;
+  outcome: RevisionOutcome;
+}
+
+export function toResult(reads: RevisionRead[]): FetchResult {
   const result: FetchResult = { docs: [], undelivered: [] };
   for (const { revision, outcome } of reads) addOutcome(result, revision, outcome);
   return result;

@@ -17,6 +17,8 @@ export interface TransferSettings {
 
 export interface WriteRequest {
   docs: Doc[];
+  /** See `TallyOptions`. */
+  deletionIds?: ReadonlySet<string>;
   signal: AbortSignal;
   /** Start no request while other documents are being uploaded. */
   isLowPriority?: boolean;
@@ -26,5 +28,5 @@ export interface WriteRequest {
   readAncestor?: (revision: RevisionRef) => Promise<Doc | undefined>;
 }
 
-/** Writes the unresolved documents of a tally. Returns the error that has ended it early, if any. */
+/** Writes the unsent documents of a tally. Returns the error that has ended it early, if any. */
 export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<unknown>;

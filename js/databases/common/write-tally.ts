@@ -1,9 +1,8 @@
-// Tracks which documents of one write the target has responded for.
+// Tracks which documents of one write the target has responded for, and which may be sent next.
 import { isDenial } from '../../core/errors.js';
 import { toErrorResult } from '../../protocol/bulk-docs.js';
-import { withWinnersFirst } from '../../protocol/leaves.js';
-import { revisionOf } from '../../protocol/revisions.js';
-import type { BulkDocsResult, Doc, RevisionRef } from '../../protocol/types.js';
+import { groupLeaves, revisionOf } from '../../protocol/revisions.js';
+import type { BulkDocsResult, Doc, RevisionRef, WholeDocument } from '../../protocol/types.js';
 
 /** A revision that a server is known to have had. Checkpoints use samples to detect a restore. */
 export interface Sample extends RevisionRef {
@@ -11,30 +10,32 @@ export interface Sample extends RevisionRef {
   failuresBeforeUpload?: number;
 }
 
+export interface TallyOptions {
+  /** These documents are sent last, and not at all once another one has failed. */
+  deletionIds: ReadonlySet<string> | undefined;
+  /** Receives the documents that each response has confirmed. */
+  onResponse: (writtenDocs: Doc[]) => void;
+  /** Is not called for a denial, or if no document is left to write. */
+  onFirstFailure: ((failure: BulkDocsResult) => void) | undefined;
+}
+
 export class WriteTally {
+  readonly #options: TallyOptions;
   readonly #unresolved: Set<Doc>;
   readonly #results: BulkDocsResult[] = [];
   readonly #samples: Sample[] = [];
-  readonly #onResponse: (writtenDocs: Doc[]) => void;
-  #onFirstFailure: ((failure: BulkDocsResult) => void) | undefined;
+  #hasFailure = false;
 
-  /**
-   * @param onResponse - Receives the documents that each response has confirmed.
-   * @param onFirstFailure - Is not called for a denial, or if no document is left to write.
-   */
-  constructor(
-    docs: Doc[],
-    onResponse: (writtenDocs: Doc[]) => void,
-    onFirstFailure?: (failure: BulkDocsResult) => void,
-  ) {
-    this.#unresolved = new Set(withWinnersFirst(docs));
-    this.#onResponse = onResponse;
-    this.#onFirstFailure = onFirstFailure;
+  constructor(docs: Doc[], options: TallyOptions) {
+    this.#options = options;
+    const deletions = docs.filter((doc) => this.#isDeletion(doc));
+    const others = docs.filter((doc) => !this.#isDeletion(doc));
+    this.#unresolved = new Set([...others, ...deletions]);
   }
 
-  /** The documents that are neither written nor rejected yet, in the order of writing. */
-  get unresolvedDocs(): Doc[] {
-    return Array.from(this.#unresolved);
+  /** The documents that {@link maySend} allows, in the order of writing. */
+  get unsent(): WholeDocument[] {
+    return groupLeaves(Array.from(this.#unresolved)).filter((leaves) => this.maySend(leaves));
   }
 
   get isComplete(): boolean {
@@ -55,13 +56,16 @@ export class WriteTally {
     return this.#unresolved.has(doc);
   }
 
+  /** Ask this right before each request. */
+  maySend([doc]: WholeDocument): boolean {
+    return this.isUnresolved(doc) && !(this.#hasFailure && this.#isDeletion(doc));
+  }
+
   /** Records the result of a `bulkDocs` call, which lists the documents that were rejected. */
   recordResponse(docs: Doc[], results: BulkDocsResult[]): void {
-    for (const doc of docs) this.#unresolved.delete(doc);
-    this.#results.push(...results);
-    this.#handleFailures(results);
+    this.#resolve(docs, results);
     const rejectedIds = new Set(results.filter(({ error }) => error).map(({ id }) => id));
-    this.#onResponse(docs.filter(({ _id }) => !rejectedIds.has(_id)));
+    this.#options.onResponse(docs.filter(({ _id }) => !rejectedIds.has(_id)));
   }
 
   /**
@@ -76,30 +80,21 @@ export class WriteTally {
   }
 
   /** Records that the request for this single document keeps failing. */
-  recordFailure(doc: Doc, error: unknown): void {
-    const result = toErrorResult(revisionOf(doc), error);
-    this.#unresolved.delete(doc);
-    this.#results.push(result);
-    this.#handleFailures([result]);
+  recordFailure(leaves: WholeDocument, error: unknown): void {
+    const results = leaves.map((doc) => toErrorResult(revisionOf(doc), error));
+    this.#resolve(leaves, results);
   }
 
-  #handleFailures(results: BulkDocsResult[]): void {
-    const failures = results.filter((row) => row.error && !isDenial(row));
-    const [first] = failures;
-    if (!first) return;
-    this.#failOtherLeaves(failures);
-    if (this.#unresolved.size > 0) this.#onFirstFailure?.(first);
-    this.#onFirstFailure = undefined;
+  #resolve(docs: readonly Doc[], results: BulkDocsResult[]): void {
+    for (const doc of docs) this.#unresolved.delete(doc);
+    this.#results.push(...results);
+    const failure = results.find((row) => row.error && !isDenial(row));
+    if (!failure || this.#hasFailure) return;
+    this.#hasFailure = true;
+    if (this.unsent.length > 0) this.#options.onFirstFailure?.(failure);
   }
 
-  /** The unsent leaves of a document fail with an earlier one, because they must not pass it. */
-  #failOtherLeaves(failures: BulkDocsResult[]): void {
-    const failuresById = new Map(failures.map((failure) => [failure.id, failure]));
-    for (const doc of this.#unresolved) {
-      const failure = failuresById.get(doc._id);
-      if (!failure) continue;
-      this.#unresolved.delete(doc);
-      this.#results.push(toErrorResult(revisionOf(doc), failure));
-    }
+  #isDeletion({ _id }: Doc): boolean {
+    return this.#options.deletionIds?.has(_id) ?? false;
   }
 }

@@ -9,7 +9,7 @@ import type { PouchInstance } from '../../pouchdb-internals/members.js';
 import type { RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
 
 export class CallSlicer {
-  /** The size of a slice. A write exceeds it to keep the leaves of its last document together. */
+  /** The documents of a slice, each with all its leaves. */
   readonly maxDocs = BUILTIN_BATCH_SIZE;
   readonly #enqueueSlice = pLimit(1);
   /** The diff of a batch ends before the next one starts, because its download waits for it. */

@@ -2,94 +2,104 @@
 // PouchDB's replicator does with `latest: true`. With `auto_compaction` their bodies are gone, so a
 // document that is saved often would otherwise never be sent.
 //
-// Unlike in PouchDB, the new leaf has to pass the filter, because the edit may have made it private.
+// Unlike in PouchDB, a new leaf has to pass the filter, because the edit may have made it private.
+// And all new leaves of the document are added, so that a resolved conflict is not sent in halves.
 import pMap from 'p-map';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { matchByDocument } from '../../protocol/bulk-get-results.js';
 import { createChangeFilter, toChangesOptions } from '../../protocol/changes.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
-import { leavesOf, revisionKey, revisionOf } from '../../protocol/revisions.js';
+import { groupRevisions, leavesOf, leavesOfAll, revisionOf } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
-import type { RevisionRef, Seq } from '../../protocol/types.js';
-import type {
-  EditFollower,
-  EditFollowerOptions,
-  FetchResult,
-  Undelivered,
-} from '../common/downloader.js';
-import { missingOf, toResult } from '../common/fetch-results.js';
+import type { DocLeaves, RevisionRef } from '../../protocol/types.js';
+import type { FetchResult, RefreshOptions, Undelivered } from '../common/downloader.js';
+import { mergeResults, missingOf, toResult } from '../common/fetch-results.js';
 import { PageQuery } from './page-query.js';
 import { MAX_CONCURRENT_TREE_READS, type PouchSource } from './pouch-source.js';
 
 /** Reads of a leaf that is replaced again each time. */
 const MAX_READ_TRIES = 5;
 
-interface CurrentLeavesOptions extends EditFollowerOptions {
+interface CurrentLeavesOptions extends RefreshOptions {
   source: PouchSource;
 }
 
-export class CurrentLeaves implements EditFollower {
+/** Belongs to one batch. */
+export class CurrentLeaves {
   readonly #options: CurrentLeavesOptions;
+  /** The leaves that the feed has listed, or that were read since. Most batches never need it. */
+  #knownLeaves: RevisionSet | undefined;
 
   constructor(options: CurrentLeavesOptions) {
     this.#options = options;
   }
 
-  async refresh(read: FetchResult, processedSeq: Seq): Promise<FetchResult> {
+  /** See `Refresh`. */
+  async refresh(read: FetchResult): Promise<FetchResult> {
     const { source, startSeq, onReplaced } = this.#options;
     const hasChanged = (await source.updateSeq()) !== startSeq;
     if (!hasChanged && read.undelivered.length === 0) return read;
     const revisions = hasChanged ? read.docs.map(revisionOf) : [];
     const missing = missingOf(read).map(({ revision }) => revision);
-    let replacements = await this.#findReplacements([...revisions, ...missing]);
-    const docs = read.docs.filter((doc) => !replacements.has(revisionKey(revisionOf(doc))));
-    const undelivered: Undelivered[] = read.undelivered.filter(({ reason }) => reason === 'failed');
+    let edited = await this.#findEdited(groupRevisions([...revisions, ...missing]));
+    const results = [withoutDocuments(read, edited, ['failed'])];
 
-    for (let tries = 0; replacements.size > 0 && tries < MAX_READ_TRIES; tries++) {
-      const since = Math.max(startSeq, seqNumber(processedSeq));
-      const current = await this.#read(distinctLeaves(replacements), since);
+    for (let tries = 0; edited.length > 0 && tries < MAX_READ_TRIES; tries++) {
+      const current = await this.#read(leavesOfAll(edited));
       onReplaced?.(await source.updateSeq());
-      // Another edit may have hidden a leaf from the feed, or removed its body.
-      const absent = current.undelivered.filter(({ reason }) => reason !== 'failed');
-      replacements = await this.#findReplacements(absent.map(({ revision }) => revision));
-      docs.push(...current.docs);
-      for (const entry of current.undelivered) {
-        const isReplaced = replacements.has(revisionKey(entry.revision));
-        const isExcluded = entry.reason === 'omitted' && !isReplaced;
-        if (isExcluded || entry.reason === 'failed') undelivered.push(entry);
-      }
+      // Another write may have hidden a document from the feed, or removed a body.
+      const absentIds = new Set(current.undelivered.map(({ revision }) => revision.id));
+      const absent = edited.filter(({ id }) => absentIds.has(id));
+      edited = await this.#findEdited(absent, { countsNewBranches: true });
+      results.push(withoutDocuments(current, edited, ['failed', 'omitted']));
     }
-    for (const revision of distinctLeaves(replacements))
-      undelivered.push({ reason: 'missing', revision });
-    return { docs, undelivered };
+    const unread = leavesOfAll(edited).map(
+      (revision) => ({ reason: 'missing', revision }) as const,
+    );
+    return mergeResults([...results, { docs: [], undelivered: unread }]);
   }
 
-  /** Returns the leaves that have replaced revisions, by the keys of those revisions. */
-  async #findReplacements(revisions: RevisionRef[]): Promise<Map<string, RevisionRef[]>> {
-    const replacements = new Map<string, RevisionRef[]>();
-    const lookUp = async (revision: RevisionRef) => {
-      const leaves = await this.#options.source.findLeavesOf(revision);
-      const isReplaced = leaves.some(({ rev }) => rev !== revision.rev);
-      if (isReplaced) replacements.set(revisionKey(revision), leaves);
+  /**
+   * Returns the documents that have changed, with the leaves to read instead.
+   *
+   * @param options.countsNewBranches - A new branch alone was probably pulled from the target.
+   */
+  async #findEdited(
+    documents: DocLeaves[],
+    { countsNewBranches = false } = {},
+  ): Promise<DocLeaves[]> {
+    const { source, changes } = this.#options;
+    const known = (this.#knownLeaves ??= new RevisionSet(leavesOfAll(changes)));
+    const lookUp = async ({ id, leaves }: DocLeaves): Promise<DocLeaves[]> => {
+      // The app's own `revsDiff` or `bulkGet` may have named other leaves than the feed.
+      for (const leaf of leaves) known.add(leaf);
+      const tree = await source.readRevisionTree(id);
+      const isLeaf = ({ rev }: RevisionRef) => tree.get(rev)?.isLeaf;
+      const kept = leaves.filter(isLeaf);
+      const revisions = Array.from(tree.keys(), (rev) => ({ id, rev }));
+      const added = revisions.filter((revision) => isLeaf(revision) && !known.has(revision));
+      const hasEdit = added.some(({ rev }) => countsNewBranches || tree.get(rev)?.isDeleted);
+      return hasEdit || kept.length < leaves.length ? [{ id, leaves: [...kept, ...added] }] : [];
     };
-    await pMap(revisions, lookUp, { concurrency: MAX_CONCURRENT_TREE_READS });
-    return replacements;
+    const edited = await pMap(documents, lookUp, { concurrency: MAX_CONCURRENT_TREE_READS });
+    return edited.flat();
   }
 
-  async #read(leaves: RevisionRef[], since: number): Promise<FetchResult> {
+  async #read(leaves: RevisionRef[]): Promise<FetchResult> {
     const { source, options } = this.#options;
     const isFiltered =
       Boolean(options.filter || options.selector || options.view) || source.hasCustomFeed;
-    const selected = isFiltered ? await this.#select(leaves, since) : leaves;
+    const selected = isFiltered ? await this.#select(leaves) : leaves;
     // A local `bulkGet` without documents never settles.
     const results = selected.length > 0 ? await source.readRevisions(selected, !isFiltered) : [];
     const outcomeOf = matchByDocument(results, selected);
     return toResult(leaves.map((revision) => ({ revision, outcome: outcomeOf(revision) })));
   }
 
-  /** Returns the leaves that the replication's feed lists after `since`. */
-  async #select(leaves: RevisionRef[], since: number): Promise<RevisionRef[]> {
-    const { source, options } = this.#options;
+  /** Returns the leaves that the replication's feed now lists. */
+  async #select(leaves: RevisionRef[]): Promise<RevisionRef[]> {
+    const { source, options, changes, startSeq = 0 } = this.#options;
+    const firstSeq = changes.reduce((min, { seq }) => Math.min(min, seqNumber(seq)), Infinity);
     const ids = new Set(leaves.map(({ id }) => id));
     const passesFilter = createChangeFilter(options);
     // With `doc_ids`, PouchDB would ignore a selector or a named filter (pouchdb-changes-filter).
@@ -99,13 +109,23 @@ export class CurrentLeaves implements EditFollower {
       filter: (change) => ids.has(change.id) && passesFilter(change),
       query: (query) => source.changes(query),
     });
-    const { changes } = await pageQuery.read(since, Infinity);
-    const listed = new RevisionSet(changes.flatMap(leavesOf));
+    const page = await pageQuery.read(Math.max(startSeq, firstSeq), Infinity);
+    const listed = new RevisionSet(page.changes.flatMap(leavesOf));
     return leaves.filter((leaf) => listed.has(leaf));
   }
 }
 
-function distinctLeaves(replacements: Map<string, RevisionRef[]>): RevisionRef[] {
-  const leaves = Array.from(replacements.values()).flat();
-  return new RevisionSet(leaves).list();
+/** Keeps only the undelivered revisions with one of the `reasons`. */
+function withoutDocuments(
+  { docs, undelivered }: FetchResult,
+  documents: DocLeaves[],
+  reasons: Undelivered['reason'][],
+): FetchResult {
+  const ids = new Set(documents.map(({ id }) => id));
+  return {
+    docs: docs.filter(({ _id }) => !ids.has(_id)),
+    undelivered: undelivered.filter(
+      ({ reason, revision }) => reasons.includes(reason) && !ids.has(revision.id),
+    ),
+  };
 }

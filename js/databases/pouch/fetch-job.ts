@@ -1,15 +1,15 @@
-// Delivers the revisions of one batch, ready to be written.
+// Delivers the documents of one batch, ready to be written.
 //
 // A read limits the size of the documents, but not that of attachments which are still stubs. So
 // its result is divided into groups, and the next groups are completed while one is written.
 // Those that are complete by then are delivered together, because PouchDB hashes the attachments of
 // one write concurrently.
 import { attachmentsOf, generationOf } from '../../protocol/revisions.js';
-import type { Doc, RevisionRef } from '../../protocol/types.js';
+import type { Doc, DocLeaves } from '../../protocol/types.js';
 import { awaitLater } from '../../util/async.js';
 import { totalStubBytes } from '../common/attachment-stubs.js';
 import type { FetchJob, FetchResult, Refresh } from '../common/downloader.js';
-import { mergeResults, missingOf } from '../common/fetch-results.js';
+import { mergeResults, missingOf, withWholeDocuments } from '../common/fetch-results.js';
 import { MIN_LARGE_BYTES, toLackingFiles } from '../common/lacking-files.js';
 import { maxBufferBytesOf } from '../common/read-sizer.js';
 import type { Database, DownloadContext } from '../database.js';
@@ -22,7 +22,7 @@ const MAX_REFRESHES = 5;
 
 /** Its documents have passed the app's wrappers, and still have stubs. */
 export interface ReadResult extends FetchResult {
-  /** The number of queued revisions that this result covers. */
+  /** The number of queued documents that this result covers. */
   count: number;
   byteCount: number;
 }
@@ -45,16 +45,16 @@ interface Group {
 export class PouchFetchJob implements FetchJob {
   readonly #options: FetchJobOptions;
   readonly #maxBufferBytes: number;
-  readonly #revisions: readonly RevisionRef[];
+  readonly #documents: readonly DocLeaves[];
   #unfetchedCount: number;
   /** The documents of the latest read that are not delivered yet. */
   #groups: Group[] = [];
 
-  constructor(revisions: readonly RevisionRef[], options: FetchJobOptions) {
+  constructor(documents: readonly DocLeaves[], options: FetchJobOptions) {
     this.#options = options;
     this.#maxBufferBytes = maxBufferBytesOf(options.context.pluginOptions);
-    this.#revisions = revisions;
-    this.#unfetchedCount = revisions.length;
+    this.#documents = documents;
+    this.#unfetchedCount = documents.length;
   }
 
   get hasMore(): boolean {
@@ -68,7 +68,7 @@ export class PouchFetchJob implements FetchJob {
       waitForAll,
     );
     this.#unfetchedCount -= count;
-    const current = await this.#refresh(read);
+    const current = withWholeDocuments(await this.#refresh(read));
     this.#announceFiles(current.docs);
     this.#options.context.stats.progress.recordRead(count, byteCount);
     this.#groups = this.#splitIntoGroups(current.docs);
@@ -91,7 +91,7 @@ export class PouchFetchJob implements FetchJob {
   }
 
   #inFeedOrder(result: FetchResult): FetchResult {
-    const positions = new Map(this.#revisions.map(({ id }, index) => [id, index]));
+    const positions = new Map(this.#documents.map(({ id }, index) => [id, index]));
     const positionOf = ({ _id }: Doc) => positions.get(_id) ?? 0;
     return { ...result, docs: [...result.docs].sort((a, b) => positionOf(a) - positionOf(b)) };
   }
@@ -156,6 +156,6 @@ export class PouchFetchJob implements FetchJob {
       result = this.#inFeedOrder(mergeResults([kept, completed]));
     }
     group.isComplete = true;
-    return result;
+    return withWholeDocuments(result);
   }
 }

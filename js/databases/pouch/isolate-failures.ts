@@ -1,9 +1,7 @@
 // Keeps one bad document from failing the others in a call of a local database.
 import { isPermanent } from '../../http/error-classes.js';
 import { getProperty } from '../../util/guards.js';
-
-/** If more items than this fail in a row, the cause is probably not in the items. */
-const MAX_CONSECUTIVE_FAILURES = 10;
+import { FailureRun } from '../common/failure-run.js';
 
 export interface Operation<Item> {
   run: (items: Item[]) => Promise<unknown>;
@@ -20,11 +18,11 @@ export async function isolateFailures<Item>(
   items: Item[],
   { run, onFailure }: Operation<Item>,
 ): Promise<void> {
-  let consecutiveFailures = 0;
+  const failureRun = new FailureRun();
   const runPart = async (part: Item[]): Promise<void> => {
     try {
       await run(part);
-      consecutiveFailures = 0;
+      failureRun.end();
     } catch (error) {
       if (!mayConcernOneItem(error)) throw error;
       if (part.length > 1) {
@@ -33,8 +31,7 @@ export async function isolateFailures<Item>(
         await runPart(part.slice(middle));
         return;
       }
-      consecutiveFailures += 1;
-      if (consecutiveFailures > MAX_CONSECUTIVE_FAILURES) throw error;
+      if (failureRun.add(1)) throw error;
       for (const item of part) onFailure(item, error);
     }
   };

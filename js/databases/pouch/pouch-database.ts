@@ -50,13 +50,14 @@ import type {
 } from '../../protocol/types.js';
 import { fromCallback, onAbort, throwIfAborted } from '../../util/async.js';
 import { clone } from '../../util/clone.js';
+import { getProperty } from '../../util/guards.js';
 import { withLock } from '../../util/web-locks.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type {
   Downloader,
   DownloaderOptions,
-  EditFollower,
-  EditFollowerOptions,
+  Refresh,
+  RefreshOptions,
 } from '../common/downloader.js';
 import type { TransferSettings, WriteFunction } from '../common/transfer.js';
 import { Database, type DownloadContext, type RevisionTrees } from '../database.js';
@@ -65,7 +66,7 @@ import { CurrentLeaves } from './current-leaves.js';
 import { PendingWrites } from './pending-writes.js';
 import { PouchChangesReader } from './pouch-changes-reader.js';
 import { PouchDownloader } from './pouch-downloader.js';
-import type { PouchSource } from './pouch-source.js';
+import type { PouchSource, TreeEntry } from './pouch-source.js';
 import { createPouchWrite } from './pouch-write.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
@@ -76,12 +77,6 @@ export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 
 /** The queue of writes for each instance of the `indexeddb` adapter. */
 const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
-
-interface TreeEntry {
-  isLeaf: boolean;
-  /** `undefined` for the oldest revision that a branch has kept. */
-  parent: string | undefined;
-}
 
 export class PouchDatabase extends Database implements PouchSource, RevisionTrees {
   readonly pendingWrites = new PendingWrites();
@@ -293,8 +288,9 @@ export class PouchDatabase extends Database implements PouchSource, RevisionTree
     return this.pouch._getRevisionTree === undefined ? undefined : this;
   }
 
-  followEdits(options: EditFollowerOptions): EditFollower {
-    return new CurrentLeaves({ ...options, source: this });
+  followEdits(options: RefreshOptions): Refresh {
+    const currentLeaves = new CurrentLeaves({ ...options, source: this });
+    return (read) => currentLeaves.refresh(read);
   }
 
   /**
@@ -307,9 +303,10 @@ export class PouchDatabase extends Database implements PouchSource, RevisionTree
     // The traversal uses a queue, because a history can be deeper than the call stack.
     const queue: (RevisionRoot & { parent?: string })[] = [...roots];
     for (const { pos, ids: node, parent } of queue) {
-      const [hash, , children] = node;
+      const [hash, status, children] = node;
       const rev = `${pos}-${hash}`;
-      revisions.set(rev, { isLeaf: children.length === 0, parent });
+      const isDeleted = Boolean(getProperty(status, 'deleted'));
+      revisions.set(rev, { isLeaf: children.length === 0, isDeleted, parent });
       for (const child of children) queue.push({ pos: pos + 1, ids: child, parent: rev });
     }
     return revisions;

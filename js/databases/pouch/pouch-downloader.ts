@@ -4,11 +4,15 @@ import pLimit, { type LimitFunction } from 'p-limit';
 import pMap from 'p-map';
 import { FastSyncError, isMissingRevision, revisionError, throwIfSet } from '../../core/errors.js';
 import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY, isLargeBatchSize } from '../../core/options.js';
-import { isNetworkError, markAsNetworkError } from '../../http/error-classes.js';
+import {
+  concernsAllRequests,
+  isNetworkError,
+  markAsNetworkError,
+} from '../../http/error-classes.js';
 import { isHtml } from '../../http/types.js';
 import { type BinaryData, byteLengthOf } from '../../platform/binary.js';
 import { hasSafeDocumentPath } from '../../protocol/paths.js';
-import { attachmentsOf, revisionOf } from '../../protocol/revisions.js';
+import { attachmentsOf, groupRevisions, revisionOf } from '../../protocol/revisions.js';
 import type { Attachment, Doc, RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
@@ -27,7 +31,6 @@ import { findReusable } from '../common/reuse-attachments.js';
 import { startsAsHtml } from '../common/sniff-html.js';
 import type { DownloadContext } from '../database.js';
 import { PouchFetchJob } from './fetch-job.js';
-import { findGeneralFailure } from './general-failure.js';
 import type { PouchSource } from './pouch-source.js';
 import { RevisionQueue } from './revision-queue.js';
 
@@ -59,8 +62,9 @@ export class PouchDownloader implements Downloader {
 
   enqueue(revisions: readonly RevisionRef[], refresh?: Refresh): FetchJob {
     throwIfAborted(this.#signal);
-    this.#queue.enqueue(revisions);
-    return new PouchFetchJob(revisions, {
+    const documents = groupRevisions(revisions);
+    this.#queue.enqueue(documents);
+    return new PouchFetchJob(documents, {
       context: this.#context,
       fetchNext: (maxCount, waitForAll) => this.#queue.take(maxCount, waitForAll),
       complete: (docs) => this.addAttachments(docs),
@@ -110,8 +114,7 @@ export class PouchDownloader implements Downloader {
     };
     await Promise.all(docsWithStubs.map((doc) => this.#limitDocs(completeDoc, doc)));
     throwIfAborted(this.#signal);
-    if (source.isRemote)
-      throwIfSet(findGeneralFailure(Array.from(errors.values()), docsWithStubs.length));
+    if (source.isRemote) throwIfSet(Array.from(errors.values()).find(concernsAllRequests));
     const undelivered = await pMap(Array.from(errors), ([doc, error]) =>
       this.#toUndelivered(revisionOf(doc), error),
     );

@@ -4,8 +4,7 @@ import { isMainThread, yieldToEventLoop } from '../../platform/environment.js';
 import { splitIntoSafeWrites } from '../../pouchdb-internals/adapters/attachment-storage.js';
 import type { IndexPause } from '../../pouchdb-internals/indexes.js';
 import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import { takeWholeDocuments } from '../../protocol/leaves.js';
-import type { BulkDocsResult, Doc } from '../../protocol/types.js';
+import type { BulkDocsResult, Doc, WholeDocument } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import type { WriteFunction } from '../common/transfer.js';
 import type { CallSlicer } from './call-slicer.js';
@@ -34,30 +33,29 @@ export function createPouchWrite(
         if (!hasStatus(error, 412) || !(await restoreAttachments?.(docs))) throw error;
         return bulkDocs(docs);
       });
-    const writeSlice = async (docs: Doc[]) => {
+    const writeSlice = async (slice: WholeDocument[]) => {
       throwIfAborted(signal);
       const startedAt = performance.now();
       await yieldToEventLoop();
       const results: BulkDocsResult[][] = [];
-      for (const group of splitIntoSafeWrites(pouch, docs)) results.push(await writeGroup(group));
+      for (const group of splitIntoSafeWrites(pouch, slice)) results.push(await writeGroup(group));
+      const docs = slice.flat();
       tally.recordResponse(docs, results.flat());
       indexPause.recordWrite(docs, signal);
-      if (isMainThread && docs.length >= docsPerCall) {
-        const count = fittingCount(docs.length, performance.now() - startedAt);
+      if (isMainThread && slice.length >= docsPerCall) {
+        const count = fittingCount(slice.length, performance.now() - startedAt);
         docsPerCall = Math.min(count, maxDocsPerCall);
       }
     };
-    const run = async (part: Doc[]) => {
-      const docs = part.filter((doc) => tally.isUnresolved(doc));
-      if (docs.length === 0) return;
+    const run = async (slice: WholeDocument[]) => {
       await indexPause.wait();
-      await (slicer?.run(() => writeSlice(docs)) ?? writeSlice(docs));
+      await (slicer?.run(() => writeSlice(slice)) ?? writeSlice(slice));
     };
-    const onFailure = (doc: Doc, error: unknown) => tally.recordFailure(doc, error);
-    const queue = tally.unresolvedDocs;
+    const onFailure = (leaves: WholeDocument, error: unknown) => tally.recordFailure(leaves, error);
+    const queue = tally.unsent;
     try {
       while (queue.length > 0)
-        await isolateFailures(takeWholeDocuments(queue, docsPerCall), { run, onFailure });
+        await isolateFailures(queue.splice(0, docsPerCall), { run, onFailure });
       return undefined;
     } catch (error) {
       return error || new Error('The write failed without a reason');

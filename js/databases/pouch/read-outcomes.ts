@@ -1,15 +1,11 @@
 // Calls `bulkGet`, and finds out what its result says about each requested revision.
 import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
-import { matchByDocument, type RevisionOutcome } from '../../protocol/bulk-get-results.js';
+import { matchByDocument } from '../../protocol/bulk-get-results.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
+import type { RevisionRead } from '../common/fetch-results.js';
 import { isolateFailures } from './isolate-failures.js';
 import type { PouchSource } from './pouch-source.js';
-
-export interface RevisionRead {
-  revision: RevisionRef;
-  outcome: RevisionOutcome;
-}
 
 /**
  * Returns one outcome for each revision, in order.

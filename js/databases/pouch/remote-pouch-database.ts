@@ -9,7 +9,12 @@ import {
 } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import { isThrottled, markAsNetworkError, mayBeOutage } from '../../http/error-classes.js';
+import {
+  concernsAllRequests,
+  isThrottled,
+  markAsNetworkError,
+  mayBeOutage,
+} from '../../http/error-classes.js';
 import { Liveness } from '../../http/liveness.js';
 import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.js';
 import type { Method, PouchInstance } from '../../pouchdb-internals/members.js';
@@ -20,7 +25,6 @@ import {
 } from '../../pouchdb-internals/wrappers.js';
 import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
 import { docsOf, isBulkGetResult } from '../../protocol/bulk-get-results.js';
-import { takeWholeDocuments } from '../../protocol/leaves.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import { parseRevsDiff } from '../../protocol/revs-diff.js';
 import type {
@@ -31,6 +35,7 @@ import type {
   RevisionRef,
   RevsDiff,
   RevsDiffRequest,
+  WholeDocument,
 } from '../../protocol/types.js';
 import { fromCallback, Notifier, resolveWithin, sleep, throwIfAborted } from '../../util/async.js';
 import { clone } from '../../util/clone.js';
@@ -40,7 +45,6 @@ import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/u
 import { createObservedAdapter } from '../common/private-adapter.js';
 import type { TransferSettings, WriteFunction } from '../common/transfer.js';
 import type { WriteTally } from '../common/write-tally.js';
-import { findGeneralFailure } from './general-failure.js';
 import { PouchDatabase } from './pouch-database.js';
 
 /** Several of PouchDB's batches share an upload up to this size, a quarter of nginx's default limit. */
@@ -184,8 +188,10 @@ export class RemotePouchDatabase extends PouchDatabase {
   override createWrite({ options }: TransferSettings): WriteFunction {
     return async (tally, { signal }) => {
       try {
-        for (const docs of splitIntoUploads(tally.unresolvedDocs, options.batch_size)) {
+        for (const upload of splitIntoUploads(tally.unsent, options.batch_size)) {
           throwIfAborted(signal);
+          const docs = upload.filter((leaves) => tally.maySend(leaves)).flat();
+          if (docs.length === 0) continue;
           if (this.#adapter && this.isUnmodified('bulkDocs'))
             await this.#upload(this.#adapter, docs, tally);
           else tally.recordResponse(docs, await this.bulkDocsUnwrapped(docs, options));
@@ -252,7 +258,7 @@ export class RemotePouchDatabase extends PouchDatabase {
     for (const error of requestErrors) this.#recordFailure(error);
     // As in PouchDB, the documents that have arrived are written.
     if (requestErrors.length < results.length) return;
-    throwIfSet(findGeneralFailure(requestErrors, results.length));
+    throwIfSet(requestErrors.find(concernsAllRequests));
   }
 
   #contextOf(operation: string): RequestContext {
@@ -269,21 +275,24 @@ function copyForUpload(doc: Doc): Doc {
 }
 
 /** Divides documents into PouchDB's batches, and joins those that are small. */
-function splitIntoUploads(docs: Doc[], batchSize = BUILTIN_BATCH_SIZE): Doc[][] {
-  const uploads: { docs: Doc[]; byteCount: number }[] = [];
-  const queue = [...docs];
-  while (queue.length > 0) {
-    const batch = takeWholeDocuments(queue, batchSize);
+function splitIntoUploads(
+  documents: WholeDocument[],
+  batchSize = BUILTIN_BATCH_SIZE,
+): WholeDocument[][] {
+  const uploads: { documents: WholeDocument[]; byteCount: number }[] = [];
+  for (let start = 0; start < documents.length; start += batchSize) {
+    const batch = documents.slice(start, start + batchSize);
+    const docs = batch.flat();
     // With PouchDB, a design document validates the documents from the next batch on.
-    const staysAlone = batch.some((doc) => doc._attachments ?? isDesignDocId(doc._id));
-    const byteCount = staysAlone ? Infinity : totalJsonLength(batch);
+    const staysAlone = docs.some((doc) => doc._attachments ?? isDesignDocId(doc._id));
+    const byteCount = staysAlone ? Infinity : totalJsonLength(docs);
     const previous = uploads[uploads.length - 1];
     if (previous && previous.byteCount + byteCount <= MAX_JOINED_UPLOAD_BYTES) {
-      previous.docs.push(...batch);
+      previous.documents.push(...batch);
       previous.byteCount += byteCount;
     } else {
-      uploads.push({ docs: batch, byteCount });
+      uploads.push({ documents: batch, byteCount });
     }
   }
-  return uploads.map((upload) => upload.docs);
+  return uploads.map((upload) => upload.documents);
 }

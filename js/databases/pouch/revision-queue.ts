@@ -1,16 +1,18 @@
-// Reads revisions with attachment stubs ahead of the writer, with one `bulkGet` at a time.
+// Reads documents with attachment stubs ahead of the writer, with one `bulkGet` at a time.
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import type { RevisionRef } from '../../protocol/types.js';
+import { leavesOfAll } from '../../protocol/revisions.js';
+import type { DocLeaves } from '../../protocol/types.js';
 import { Notifier, throwIfAborted } from '../../util/async.js';
 import { totalJsonLength } from '../../util/json.js';
-import { toResult } from '../common/fetch-results.js';
+import { flatMap } from '../../util/lists.js';
+import { type RevisionRead, toResult } from '../common/fetch-results.js';
 import { ReadSizer } from '../common/read-sizer.js';
 import type { ReadResult } from './fetch-job.js';
 import type { PouchSource } from './pouch-source.js';
-import { readOutcomes, type RevisionRead } from './read-outcomes.js';
+import { readOutcomes } from './read-outcomes.js';
 
 /**
- * The revisions in the first and in the largest call, and the share of the buffer that a call aims
+ * The documents in the first and in the largest call, and the share of the buffer that a call aims
  * at. A call cannot be cut off, so it stays near PouchDB's size even if the documents seem small.
  */
 const LOCAL_LIMITS = { firstCount: 10, maxCount: 80, bufferShare: 1 / 8 };
@@ -31,8 +33,9 @@ export class RevisionQueue {
   readonly #readsWholeBatches: boolean;
   readonly #sizer: ReadSizer;
   /** One list for each batch. A call does not span two batches. */
-  readonly #unread: RevisionRef[][] = [];
-  readonly #buffered: { read: RevisionRead; byteCount: number }[] = [];
+  readonly #unread: DocLeaves[][] = [];
+  /** One entry for each document. */
+  readonly #buffered: { reads: RevisionRead[]; byteCount: number }[] = [];
   #bufferedBytes = 0;
   #isReading = false;
   #failure: { error: unknown } | undefined;
@@ -54,16 +57,16 @@ export class RevisionQueue {
     this.#sizer = new ReadSizer(maxBufferBytes * limits.bufferShare, limits.firstCount);
   }
 
-  enqueue(revisions: readonly RevisionRef[]): void {
-    if (revisions.length > 0) this.#unread.push([...revisions]);
+  enqueue(documents: readonly DocLeaves[]): void {
+    if (documents.length > 0) this.#unread.push([...documents]);
     void this.#readAhead();
   }
 
   /**
-   * Returns the next revisions, at most `maxCount`.
+   * Returns the next documents, at most `maxCount`.
    *
    * @param waitForAll - Wait for all of them, or for as many as fit into a result.
-   * @throws if the source has failed, and all earlier revisions are taken, or the signal aborts.
+   * @throws if the source has failed, and all earlier documents are taken, or the signal aborts.
    */
   async take(maxCount: number, waitForAll: boolean): Promise<ReadResult> {
     const minCount = waitForAll ? maxCount : 1;
@@ -80,7 +83,7 @@ export class RevisionQueue {
       count += 1;
       takenBytes += byteCount;
     }
-    const reads = this.#buffered.splice(0, count).map(({ read }) => read);
+    const reads = flatMap(this.#buffered.splice(0, count), (entry) => entry.reads);
     this.#bufferedBytes -= takenBytes;
     void this.#readAhead();
     return { ...toResult(reads), count, byteCount: takenBytes };
@@ -103,19 +106,22 @@ export class RevisionQueue {
     return this.#bufferedBytes + this.#sizer.targetBytes <= this.#maxResultBytes;
   }
 
-  async #readFrom(batch: RevisionRef[]): Promise<void> {
+  async #readFrom(batch: DocLeaves[]): Promise<void> {
     const fittingCount = Math.min(this.#sizer.fittingCount, this.#maxCallCount);
-    const revisions = batch.splice(0, this.#readsWholeBatches ? batch.length : fittingCount);
+    const documents = batch.splice(0, this.#readsWholeBatches ? batch.length : fittingCount);
     if (batch.length === 0) this.#unread.shift();
+    const revisions = leavesOfAll(documents);
     const builtinCount = this.#readsWholeBatches ? revisions.length : BUILTIN_BATCH_SIZE;
+    const allReads = await readOutcomes(this.#source, revisions, this.#signal, builtinCount);
     let totalBytes = 0;
-    for (const read of await readOutcomes(this.#source, revisions, this.#signal, builtinCount)) {
-      const byteCount = read.outcome.type === 'found' ? totalJsonLength(read.outcome.docs) : 0;
-      this.#buffered.push({ read, byteCount });
+    for (const { leaves } of documents) {
+      const reads = allReads.splice(0, leaves.length);
+      const byteCount = totalJsonLength(toResult(reads).docs);
+      this.#buffered.push({ reads, byteCount });
       totalBytes += byteCount;
     }
     this.#bufferedBytes += totalBytes;
-    this.#sizer.record(revisions.length, totalBytes);
+    this.#sizer.record(documents.length, totalBytes);
     this.#updated.notifyAll();
   }
 }

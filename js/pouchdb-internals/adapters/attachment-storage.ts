@@ -8,7 +8,7 @@
 //   `getAttachment` never settles.
 import { type BinaryData, byteLengthOf, encodeBase64 } from '../../platform/binary.js';
 import { attachmentsOf } from '../../protocol/revisions.js';
-import type { Attachment, Doc } from '../../protocol/types.js';
+import type { Attachment, Doc, WholeDocument } from '../../protocol/types.js';
 import { getProperty, isRecord } from '../../util/guards.js';
 import type { PouchInstance } from '../members.js';
 import { openExisting, promisifyRequest, usesIndexedDb } from './indexed-db.js';
@@ -29,20 +29,22 @@ interface DocRecord {
   attachments: Record<string, Attachment & { revs: Record<string, boolean> }>;
 }
 
-/** Divides revisions into consecutive groups, each of which can be written with one call. */
-export function splitIntoSafeWrites(db: PouchInstance, docs: Doc[]): Doc[][] {
-  if (db.adapter !== 'idb' || !compactsOnWrite(db)) return [docs];
+/**
+ * Divides revisions into consecutive groups, each of which can be written with one call. A document
+ * is only divided if `idb` would otherwise lose data, because several of its leaves have attachments.
+ */
+export function splitIntoSafeWrites(db: PouchInstance, documents: WholeDocument[]): Doc[][] {
+  if (db.adapter !== 'idb' || !compactsOnWrite(db)) return [documents.flat()];
   let group: Doc[] = [];
   const groups = [group];
-  const idsInGroup = new Set<string>();
-  for (const doc of docs) {
-    if (doc._attachments && idsInGroup.has(doc._id)) {
-      group = [];
+  for (const leaves of documents) {
+    const withAttachments = leaves.filter((doc) => doc._attachments);
+    group.push(...withAttachments.slice(0, 1));
+    for (const doc of withAttachments.slice(1)) {
+      group = [doc];
       groups.push(group);
-      idsInGroup.clear();
     }
-    group.push(doc);
-    idsInGroup.add(doc._id);
+    group.push(...leaves.filter((doc) => !doc._attachments));
   }
   return groups;
 }

@@ -55,7 +55,7 @@ for (const filesLast of [false, true]) {
         { _id: 'behind' },
       ]);
       const refusal = refuse(couch, isPhotoUpload);
-      const push = db.replicate.to(url, { ...LIVE, fastSync });
+      const push = db.replicate.to(url, { ...LIVE, back_off_function: () => 30_000, fastSync });
 
       const error = await waitForEvent(push, 'paused');
       assert.equal(error?.name, 'enospc');

@@ -125,12 +125,13 @@ function alwaysReplaceResult(couch, makeResultDocs) {
  *
  * @param {import('node:test').TestContext} t
  * @param {any} PouchDB
+ * @param {object} [options]
  */
-async function startBlockedPull(t, PouchDB) {
+async function startBlockedPull(t, PouchDB, options = {}) {
   const server = await setupServer(t, { docs: 20 });
   const fault = alwaysReplaceResult(server.couch, MISSING_REVISION_FORMATS["in CouchDB's format"]);
   const db = createLocalDb(t, PouchDB);
-  const pull = db.replicate.from(server.url, { live: true, retry: true });
+  const pull = db.replicate.from(server.url, { live: true, retry: true, ...options });
   await waitForEvent(pull, 'paused', (error) => /note-00007/.test(error?.message));
   return { ...server, fault, db, pull };
 }
@@ -173,7 +174,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   }
 
   test(`${variant}: a live pull waits an hour for a missing revision`, TIMEOUT, async (t) => {
-    const { couch, database, fault, db, pull } = await startBlockedPull(t, PouchDB);
+    const options = { back_off_function: () => 60_000 };
+    const { couch, database, fault, db, pull } = await startBlockedPull(t, PouchDB, options);
 
     database.put({ _id: 'later' });
     await waitForEvent(pull, 'change', ({ docs }) => docs[0]._id === 'later');

@@ -49,12 +49,13 @@ for (const [storage, dbOptions] of Object.entries({
         await edit(db, fields);
       });
 
-      const push = db.replicate.to(url);
-      const [{ docs }] = await once(push, 'change');
-      await push;
+      const sentIds = [];
+      await db.replicate
+        .to(url)
+        .on('change', ({ docs }) => sentIds.push(...docs.map(({ _id }) => _id)));
 
       assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
-      assert.equal(docs[6]._id, EDITED_ID);
+      assert.equal(sentIds.indexOf(EDITED_ID), change === 'edit' ? 6 : 8, 'a deletion goes last');
     });
   }
 }

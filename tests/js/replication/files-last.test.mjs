@@ -347,7 +347,7 @@ for (const direction of ['pull', 'push']) {
     });
   }
 
-  test(`a winner waits for its loser's file, unless that keeps failing (${direction})`, async (t) => {
+  test(`a winner waits for its loser's file, even if that keeps failing (${direction})`, async (t) => {
     const { couch, source, target, start, isTransfer } = await setup(t, direction, []);
     await addLeaves(source, makeLeaf('12', FILES[0]), makeLeaf('134'));
     couch.faults.add({ when: isTransfer, times: Infinity, action: faults.status(500) });
@@ -360,7 +360,7 @@ for (const direction of ['pull', 'push']) {
       changes[0].docs.map(({ _id }) => _id),
       ['note'],
     );
-    assert.equal((await target.get('file-a')).branch, '134');
+    assert.equal(await has(target, 'file-a'), false);
   });
 
   test(`a failing file stops no other, and is reported (${direction})`, async (t) => {
@@ -436,19 +436,6 @@ test('repeats a deletion that was denied because it passed the upload of its fil
   await assert.rejects(target.get('file-a'), { reason: 'deleted' });
 });
 
-test('does not send a loser after an error row for its winner', async (t) => {
-  const { couch, source, target, start, isTransfer } = await setup(t, 'push', []);
-  const winner = makeLeaf('134', FILES[0]);
-  await addLeaves(source, makeLeaf('12'), winner);
-  const row = { id: 'file-a', rev: winner._rev, error: 'unknown_error', reason: 'badarg' };
-  const hasBoth = ({ bodyJSON }) => bodyJSON?.docs?.length === 2;
-  couch.faults.add({ when: hasBoth, times: Infinity, action: faults.status(413) });
-  couch.faults.add({ when: isTransfer, times: Infinity, action: faults.status(201, [row]) });
-  await assert.rejects(start({ fastSync: {} }));
-
-  assert.equal(await has(target, 'file-a'), false);
-});
-
 for (const [name, change] of Object.entries({
   unchanged: async () => {},
   edited: (db) => edit(db, 'file-copy', { title: 'new' }),
@@ -458,10 +445,9 @@ for (const [name, change] of Object.entries({
     const { couch, source, target, start, isTransfer, holdFiles, assertSynced } = await setup(
       t,
       'push',
-      [FILES[0], { _id: 'obsolete' }],
+      [FILES[0]],
     );
     await start();
-    await source.remove(await source.get('obsolete'));
     await rename(source, 'file-a', 'file-copy');
     const fault = couch.faults.add({
       when: isTransfer,
@@ -502,14 +488,14 @@ test('a deletion waits for a copy that was edited before the push', async (t) =>
   await assert.doesNotReject(target.get('file-a'));
 });
 
-test('a deletion does not wait for a later file', async (t) => {
+test('a deletion does not wait for the file of a later batch', async (t) => {
   const { couch, source, target, start, isTransfer } = await setup(t, 'push', [FILES[0]]);
   await start();
   await rename(source, 'file-a', 'file-copy');
   await source.put(FILES[1]);
   const when = (entry) => isTransfer(entry) && faults.requestContains('file-b')(entry);
   couch.faults.add({ when, times: Infinity, action: faults.status(413) });
-  await assert.rejects(start(), { status: 413 });
+  await assert.rejects(start({ batch_size: 2 }), { status: 413 });
 
   assert.deepEqual(
     (await target.allDocs()).rows.map(({ id }) => id),

@@ -1,13 +1,25 @@
-// Downloads the documents of one attempt from a server. All revisions are items of one job, so the
+// Downloads the documents of one attempt from a server. All of them are items of one job, so the
 // planner prefetches across batches, and one buffer covers documents and attachments.
 import pMap from 'p-map';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
 import { canGunzip } from '../../../platform/gzip.js';
 import { matchByDocument } from '../../../protocol/bulk-get-results.js';
 import { averageDocBytes } from '../../../protocol/database-info.js';
-import { attachmentsOf, revisionOf } from '../../../protocol/revisions.js';
-import type { BulkGetResult, DatabaseInfo, Doc, RevisionRef } from '../../../protocol/types.js';
+import {
+  attachmentsOf,
+  groupRevisions,
+  revisionOf,
+  toDocLeaves,
+} from '../../../protocol/revisions.js';
+import type {
+  BulkGetResult,
+  DatabaseInfo,
+  Doc,
+  DocLeaves,
+  RevisionRef,
+} from '../../../protocol/types.js';
 import { awaitLater, throwIfAborted } from '../../../util/async.js';
+import { flatMap } from '../../../util/lists.js';
 import { totalStubBytes } from '../../common/attachment-stubs.js';
 import type {
   Downloader,
@@ -26,20 +38,20 @@ import type { Server } from '../server/server.js';
 import { primePreflight } from './prime-preflight.js';
 import { readRevisions } from './read-revisions.js';
 import type { ResultsPart } from './results-stream.js';
-import { RevisionDownload } from './revision-download.js';
+import { DocumentDownload } from './document-download.js';
 
 /** Documents that are looked up in the target at once. */
 const MAX_CONCURRENT_LOOKUPS = 20;
 
 type Context = DownloadContext & { source: Server };
-type Request = PlannedRequest<RevisionDownload>;
+type Request = PlannedRequest<DocumentDownload>;
 
 export class CouchDownloader implements Downloader {
   readonly #context: Context;
   readonly #options: DownloaderOptions;
   #isTargetEmpty: boolean;
   /** Is opened for the first revisions. By then, responses have shown what the server supports. */
-  #job: Promise<Job<RevisionDownload>> | undefined;
+  #job: Promise<Job<DocumentDownload>> | undefined;
 
   constructor(context: Context, options: DownloaderOptions) {
     this.#context = context;
@@ -50,8 +62,9 @@ export class CouchDownloader implements Downloader {
   enqueue(revisions: readonly RevisionRef[]): FetchJob {
     throwIfAborted(this.#options.signal);
     const { source } = this.#context;
-    const queueing = awaitLater(this.#addToJob(revisions));
-    let remainingCount = revisions.length;
+    const documents = groupRevisions(revisions);
+    const queueing = awaitLater(this.#addToJob(documents));
+    let remainingCount = documents.length;
     return {
       get hasMore() {
         return remainingCount > 0;
@@ -77,21 +90,21 @@ export class CouchDownloader implements Downloader {
     return restoreAttachments(this.#context.target, docs, (doc) => this.#complete(doc));
   }
 
-  async #addToJob(revisions: readonly RevisionRef[]): Promise<Job<RevisionDownload>> {
-    this.#job ??= this.#openJob(revisions.length);
+  async #addToJob(documents: DocLeaves[]): Promise<Job<DocumentDownload>> {
+    this.#job ??= this.#openJob(documents.length);
     const job = await this.#job;
-    job.enqueue(revisions.map((revision) => new RevisionDownload(revision, this.#context.source)));
+    job.enqueue(documents.map((document) => new DocumentDownload(document, this.#context.source)));
     return job;
   }
 
-  async #openJob(firstCount: number): Promise<Job<RevisionDownload>> {
+  async #openJob(firstCount: number): Promise<Job<DocumentDownload>> {
     const { source, pluginOptions, stats } = this.#context;
     const { readsLatest = false } = this.#options;
     const [info, isCouchDB] = await Promise.all([
       this.#waitForInfo(firstCount),
       !readsLatest && (source.identity.hasCouchDBFeed || source.identity.isCouchDB()),
     ]);
-    const job: Job<RevisionDownload> = new Job({
+    const job: Job<DocumentDownload> = new Job({
       server: source,
       settings: {
         kind: 'read',
@@ -118,10 +131,10 @@ export class CouchDownloader implements Downloader {
    * Returns the information with the size of the documents. If the feed was the login, that arrives a
    * round trip after the first rows, so only a backlog waits for it.
    */
-  async #waitForInfo(revisionCount: number): Promise<DatabaseInfo | undefined> {
+  async #waitForInfo(docCount: number): Promise<DatabaseInfo | undefined> {
     const { source } = this.#context;
     if (!source.identity.hasCouchDBFeed) return source.info.cached();
-    if (revisionCount <= BUILTIN_BATCH_SIZE) return source.info.latest;
+    if (docCount <= BUILTIN_BATCH_SIZE) return source.info.latest;
     // The CORS preflight fits into that wait.
     if (this.#isTargetEmpty && !source.info.latest) primePreflight(source);
     return source.info.cached();
@@ -131,7 +144,7 @@ export class CouchDownloader implements Downloader {
    * Ends the job if a restore may have removed its revisions, so that the feed is read again, as by
    * PouchDB. Asking for them with `latest=true` would crash express-pouchdb (lost-revisions.ts).
    */
-  #isFeedValid(job: Job<RevisionDownload>): boolean {
+  #isFeedValid(job: Job<DocumentDownload>): boolean {
     try {
       this.#options.checkFeed?.();
       return true;
@@ -141,7 +154,7 @@ export class CouchDownloader implements Downloader {
     }
   }
 
-  async #send(planned: Request, job: Job<RevisionDownload>): Promise<void> {
+  async #send(planned: Request, job: Job<DocumentDownload>): Promise<void> {
     const { method, attachment, bulkGetPath } = planned.plan;
     const isBulk = method === 'multipartAttachments' || method === 'inlineAttachments';
     if (isBulk && bulkGetPath) return this.#readAttachments(planned, bulkGetPath);
@@ -152,24 +165,29 @@ export class CouchDownloader implements Downloader {
     planned.report(planned.items, () => outcome);
   }
 
-  async #readDocs(planned: Request, job: Job<RevisionDownload>): Promise<void> {
-    const revisions = planned.items.map(({ revision }) => revision);
+  async #readDocs(planned: Request, job: Job<DocumentDownload>): Promise<void> {
+    const revisions = flatMap(planned.items, (download) => download.revisions);
+    // The planner confirms an omission by requesting the document alone, from all replicas.
+    const isOmissionFinal = planned.items.length === 1 && planned.plan.method !== 'readOneReplica';
     const pending = new Set(planned.items);
     const allResults: BulkGetResult[] = [];
     const reports: Promise<void>[] = [];
     const onPart = ({ results, byteCount, isLast }: ResultsPart) => {
       allResults.push(...results);
       const outcomeOf = matchByDocument(isLast ? allResults : results, revisions);
-      const answered: RevisionDownload[] = [];
+      const answered: DocumentDownload[] = [];
       for (const download of pending) {
-        const outcome = outcomeOf(download.revision);
+        const reads = download.revisions.map((revision) => ({
+          revision,
+          outcome: outcomeOf(revision),
+        }));
         // Only the whole response shows that it lacks a revision.
-        if (outcome.type !== 'found' && !isLast) continue;
-        download.recordRead(outcome);
+        if (!isLast && reads.some(({ outcome }) => outcome.type !== 'found')) continue;
+        download.recordRead(reads, { isOmissionFinal });
         pending.delete(download);
         answered.push(download);
       }
-      if (answered.some(({ docs }) => docs.length === 0)) this.#context.stats.recordRetry();
+      if (answered.some(({ isRead }) => !isRead)) this.#context.stats.recordRetry();
       reports.push(awaitLater(this.#reportDocs(planned, answered, byteCount)));
     };
     const onWrapperError = (error: unknown) => job.end(error);
@@ -182,13 +200,15 @@ export class CouchDownloader implements Downloader {
 
   async #reportDocs(
     planned: Request,
-    downloads: RevisionDownload[],
+    downloads: DocumentDownload[],
     byteCount: number,
   ): Promise<void> {
     const { target, stats } = this.#context;
-    const incomplete = downloads.filter(({ lacksAttachments }) => lacksAttachments);
+    const incomplete = downloads.filter(
+      ({ isRead, lacksAttachments }) => isRead && lacksAttachments,
+    );
     if (!target.isRemote && !this.#isTargetEmpty) {
-      const lookUp = (download: RevisionDownload) => download.lookUpIn(target);
+      const lookUp = (download: DocumentDownload) => download.lookUpIn(target);
       await pMap(incomplete, lookUp, { concurrency: MAX_CONCURRENT_LOOKUPS });
     }
     const sharingDocs = findSharingDocs(incomplete.flatMap(({ docs }) => docs));
@@ -196,7 +216,7 @@ export class CouchDownloader implements Downloader {
       download.recordSharing(sharingDocs);
       const leaves = download.listLackingFiles();
       for (const lacking of leaves) stats.progress.expectFiles(lacking);
-      if (this.#options.defersFiles && leaves.every(({ isLarge }) => isLarge))
+      if (this.#options.defersFiles && leaves.some(({ isLarge }) => isLarge))
         download.defer(leaves);
     }
     stats.progress.recordRead(downloads.length, byteCount);
@@ -204,16 +224,16 @@ export class CouchDownloader implements Downloader {
   }
 
   async #readAttachments(planned: Request, path: string): Promise<void> {
-    const docs = planned.items.flatMap((download) => download.docs);
+    const docs = planned.items.flatMap((download) => download.docsWithFiles);
     const request = new BulkAttachmentRequest(docs, { ...this.#context, planned });
     let isComplete = false;
     try {
       await request.send(path);
       isComplete = true;
     } finally {
-      const answered: RevisionDownload[] = [];
+      const answered: DocumentDownload[] = [];
       for (const download of planned.items) {
-        const [received] = download.docs.map((doc) => request.received.get(doc));
+        const [received] = download.docsWithFiles.map((doc) => request.received.get(doc));
         if (received) download.recordBulk(received);
         if (received || isComplete) answered.push(download);
       }
@@ -225,8 +245,9 @@ export class CouchDownloader implements Downloader {
   async #complete(doc: Doc): Promise<Doc | undefined> {
     const { source, stats } = this.#context;
     const stubs = attachmentsOf(doc);
-    const download = new RevisionDownload(revisionOf(doc), source);
-    download.recordRead({ type: 'found', docs: [doc] });
+    const revision = revisionOf(doc);
+    const download = new DocumentDownload(toDocLeaves(revision), source);
+    download.recordRead([{ revision, outcome: { type: 'found', docs: [doc] } }]);
     const job = new Job<(typeof stubs)[number]>({
       server: source,
       settings: { kind: 'attachment', ...defaultDownloadLimits() },

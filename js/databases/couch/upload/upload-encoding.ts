@@ -38,18 +38,22 @@ export class UploadEncoder {
    * `JSON.stringify`, which would hold another copy of it in memory.
    */
   async encode(docs: Doc[]): Promise<string[]> {
-    const onlyDoc = docs.length === 1 ? docs[0] : undefined;
-    if (onlyDoc?._attachments && !onlyDoc._deleted && isCopyable(onlyDoc)) {
-      return [BODY_START, ...(await encodeDoc(onlyDoc)), BODY_END];
-    }
+    const isOneDocument = docs.every(({ _id }) => _id === docs[0]?._id);
     const parts = [BODY_START];
     for (const doc of docs) {
       if (parts.length > 1) parts.push(',');
-      parts.push(this.#unsentJson.get(doc) ?? JSON.stringify(await withInlineAttachments(doc)));
-      this.#unsentJson.delete(doc);
+      const hasFiles = doc._attachments && !doc._deleted && isCopyable(doc);
+      if (isOneDocument && hasFiles) parts.push(...(await encodeDoc(doc)));
+      else parts.push(await this.#takeJson(doc));
     }
     parts.push(BODY_END);
-    return [parts.join('')];
+    return isOneDocument ? parts : [parts.join('')];
+  }
+
+  async #takeJson(doc: Doc): Promise<string> {
+    const json = this.#unsentJson.get(doc) ?? JSON.stringify(await withInlineAttachments(doc));
+    this.#unsentJson.delete(doc);
+    return json;
   }
 }
 

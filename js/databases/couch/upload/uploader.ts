@@ -1,4 +1,5 @@
-// Uploads documents to a server. The planner divides them into requests, and keeps their order.
+// Uploads documents to a server. The planner divides them into requests, and keeps their order. Its
+// items are whole documents, so no request has only some of their leaves.
 //
 // Attachments that the server has are sent as stubs. If that fails, the document is sent as PouchDB
 // would send it, before any later one.
@@ -8,7 +9,7 @@ import { isPermanent } from '../../../http/error-classes.js';
 import { retryAfterOf } from '../../../http/retry-after.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
 import type { DiffFunction } from '../../../protocol/diff-result.js';
-import type { BulkDocsResult, Doc } from '../../../protocol/types.js';
+import type { BulkDocsResult, Doc, WholeDocument } from '../../../protocol/types.js';
 import type { TransferSettings, WriteRequest } from '../../common/transfer.js';
 import type { WriteTally } from '../../common/write-tally.js';
 import { Job } from '../job.js';
@@ -20,8 +21,11 @@ import { copyWithStubs, removeCopies } from './upload-stubs.js';
 
 const OPERATION = 'Writing documents';
 
-/** Ends a job, so that the next one sends the original of a copy, or leaves out a failed leaf. */
+/** Ends a job, so that the next one sends the original of a copy, or leaves out the deletions. */
 class OutdatedJobError extends Error {}
+
+type UploadJob = Job<WholeDocument>;
+type UploadRequest = PlannedRequest<WholeDocument>;
 
 /** The upload of one group of documents. */
 interface Upload {
@@ -57,7 +61,7 @@ export class Uploader {
   async upload(tally: WriteTally, request: WriteRequest): Promise<unknown> {
     const { batch_size: batchSize = BUILTIN_BATCH_SIZE } = this.#settings.options;
     try {
-      const stubCopies = await copyWithStubs(tally.unresolvedDocs, this.#target, request);
+      const stubCopies = await copyWithStubs(tally.unsent.flat(), this.#target, request);
       const { signal, isLowPriority = false } = request;
       const upload = {
         tally,
@@ -67,8 +71,8 @@ export class Uploader {
         retriedDocs: new Set<Doc>(),
         encoder: new UploadEncoder(),
       };
-      for (const docs of splitAtDesignDocs(tally.unresolvedDocs, batchSize)) {
-        await this.#sendInOrder(docs, upload);
+      for (const documents of splitAtDesignDocs(tally.unsent, batchSize)) {
+        await this.#sendInOrder(documents, upload);
       }
       return undefined;
     } catch (error) {
@@ -77,15 +81,15 @@ export class Uploader {
   }
 
   /** Each round resolves documents, or removes copies with stubs. */
-  async #sendInOrder(docs: Doc[], upload: Upload): Promise<void> {
+  async #sendInOrder(documents: WholeDocument[], upload: Upload): Promise<void> {
     const { tally, stubCopies, signal } = upload;
-    const remaining = () => docs.filter((doc) => tally.isUnresolved(doc));
+    const remaining = () => documents.filter((leaves) => tally.maySend(leaves));
     while (remaining().length > 0) {
       try {
         await this.#runJob(remaining(), upload);
       } catch (error) {
         if (error instanceof OutdatedJobError) continue;
-        const hasStubs = remaining().some((doc) => stubCopies.has(doc));
+        const hasStubs = remaining().some(([doc]) => stubCopies.has(doc));
         if (!hasStubs || signal.aborted || !(await this.#mayOriginalsSucceed(error))) throw error;
         this.#target.log.debug('An upload with stubs failed; uploading their data', error);
         stubCopies.clear();
@@ -100,31 +104,32 @@ export class Uploader {
     return this.#target.liveness.isResponding();
   }
 
-  async #runJob(docs: Doc[], upload: Upload): Promise<void> {
-    const { tally, signal, stubCopies } = upload;
-    const job: Job<Doc> = new Job({
+  async #runJob(documents: WholeDocument[], upload: Upload): Promise<void> {
+    const { tally, signal, stubCopies, encoder } = upload;
+    const job: UploadJob = new Job({
       server: this.#target,
       settings: { kind: 'write', isLowPriority: upload.isLowPriority },
-      sizeOf: (doc) => upload.encoder.measure(stubCopies.get(doc) ?? doc),
+      sizeOf: (leaves) =>
+        leaves.reduce((sum, doc) => sum + encoder.measure(stubCopies.get(doc) ?? doc), 0),
       send: async (request) => {
-        const hasFailedLeaf = request.items.some((doc) => !tally.isUnresolved(doc));
-        if (hasFailedLeaf) job.end(new OutdatedJobError());
-        else await this.#send(job, request, upload);
+        const isCurrent = request.items.every((leaves) => tally.maySend(leaves));
+        if (isCurrent) await this.#send(job, request, upload);
+        else job.end(new OutdatedJobError());
       },
-      onItemFailure: (doc, error) => {
-        if (stubCopies.has(doc)) return discardCopies(job, upload, [doc]);
-        tally.recordFailure(doc, error);
+      onItemFailure: (leaves, error) => {
+        if (stubCopies.has(leaves[0])) discardCopies(job, upload, leaves);
+        else tally.recordFailure(leaves, error);
       },
       stats: this.#settings.stats,
       signal,
     });
-    await job.run(docs);
+    await job.run(documents);
   }
 
-  async #send(job: Job<Doc>, request: PlannedRequest<Doc>, upload: Upload): Promise<void> {
+  async #send(job: UploadJob, request: UploadRequest, upload: Upload): Promise<void> {
     const { tally, stubCopies, retriedDocs } = upload;
     const { failureCount } = this.#target.liveness;
-    const docs = request.items;
+    const docs = request.items.flat();
     const rejections = await this.#postBulkDocs(job, request, upload);
     const rejectedDocs = selectRejected(docs, rejections);
     const hasRejectedCopy = rejectedDocs.some((doc) => stubCopies.has(doc));
@@ -142,16 +147,16 @@ export class Uploader {
     } else {
       tally.recordUpload(docs, rejections, failureCount);
     }
-    request.report(docs, (doc) => (tally.isUnresolved(doc) ? 'error' : 'done'));
+    request.report(request.items, ([doc]) => (tally.isUnresolved(doc) ? 'error' : 'done'));
   }
 
   /** Returns the results of the rejected documents. */
   async #postBulkDocs(
-    job: Job<Doc>,
-    request: PlannedRequest<Doc>,
+    job: UploadJob,
+    request: UploadRequest,
     { stubCopies, encoder, signal }: Upload,
   ): Promise<BulkDocsResult[]> {
-    const docs = request.items.map((doc) => stubCopies.get(doc) ?? doc);
+    const docs = request.items.flat().map((doc) => stubCopies.get(doc) ?? doc);
     const post: BulkDocsRequest['post'] = async (body, headers) => {
       const settings = { operation: OPERATION, isUpload: true, headers };
       const response = await request.postJson('_bulk_docs', body, settings);
@@ -165,7 +170,7 @@ export class Uploader {
 }
 
 /** Ends the job, so that the next one sends these documents with the data of their attachments. */
-function discardCopies(job: Job<Doc>, { stubCopies }: Upload, rejectedDocs: Doc[]): void {
+function discardCopies(job: UploadJob, { stubCopies }: Upload, rejectedDocs: readonly Doc[]): void {
   for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
   job.end(new OutdatedJobError());
 }

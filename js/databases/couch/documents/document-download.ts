@@ -1,18 +1,19 @@
-// What has arrived for one revision, from its first request until it is delivered.
+// What has arrived for one document, from its first request until it is delivered. It is one item
+// of the planner, so its missing leaves share a request, and are retried and delivered together.
 //
-// Its documents arrive with stubs. The data of each comes from the target if that has the same
+// They arrive with stubs. The data of each comes from the target if that has the same
 // bytes, and otherwise from the request that the planner chooses.
 import { inspectError, revisionError } from '../../../core/errors.js';
 import type { LackingFiles } from '../../../core/progress.js';
 import type { BinaryData } from '../../../platform/binary.js';
 import { isWrapped } from '../../../pouchdb-internals/wrappers.js';
-import type { RevisionOutcome } from '../../../protocol/bulk-get-results.js';
-import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
-import type { Attachment, Doc, RevisionRef } from '../../../protocol/types.js';
+import { attachmentsOf, isCompressibleType, revisionOf } from '../../../protocol/revisions.js';
+import type { Attachment, Doc, DocLeaves, RevisionRef } from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';
+import { flatMap } from '../../../util/lists.js';
 import { setAttachmentData, totalStubBytes } from '../../common/attachment-stubs.js';
-import type { DownloaderOptions, FetchResult } from '../../common/downloader.js';
-import { addOutcome } from '../../common/fetch-results.js';
+import type { DownloaderOptions, FetchResult, Undelivered } from '../../common/downloader.js';
+import { addOutcome, type RevisionRead } from '../../common/fetch-results.js';
 import { toLackingFiles } from '../../common/lacking-files.js';
 import { findReusable, type ReadFromTarget } from '../../common/reuse-attachments.js';
 import type { Database } from '../../database.js';
@@ -23,7 +24,10 @@ import type { Outcome } from '../planned-request.js';
 import type { Server } from '../server/server.js';
 import type { DownloadContext } from '../streamed-request.js';
 
-const UNREAD: RevisionOutcome = { type: 'error', error: 'the revision was not read' };
+const UNREAD_ERROR = 'the revision was not read';
+
+/** The first of these outcomes that any revision has is that of its document. */
+const SHORTFALLS = ['error', 'missing', 'omitted'] as const;
 
 interface LackingAttachment {
   readonly doc: Doc;
@@ -35,11 +39,14 @@ interface LackingAttachment {
   isComplete?: boolean;
 }
 
-export class RevisionDownload {
-  readonly revision: RevisionRef;
+export class DocumentDownload {
+  readonly id: string;
+  readonly revisions: readonly RevisionRef[];
   readonly #source: Server;
-  /** What the latest response has said. */
-  #outcome: RevisionOutcome = UNREAD;
+  /** What the latest response has said about each revision. */
+  #reads: RevisionRead[] = [];
+  /** Why the document is not complete according to that response, if it is not. */
+  #shortfall: (typeof SHORTFALLS)[number] | undefined;
   /** The planner refers to these by their positions. */
   #lacking: LackingAttachment[] = [];
   #attachmentError: unknown;
@@ -47,14 +54,25 @@ export class RevisionDownload {
   /** Set if the download has ended early. These files are then delivered instead of documents. */
   #deferredFiles: LackingFiles[] | undefined;
 
-  constructor(revision: RevisionRef, source: Server) {
-    this.revision = revision;
+  constructor({ id, leaves }: DocLeaves, source: Server) {
+    this.id = id;
+    this.revisions = leaves;
     this.#source = source;
+    this.#recordError(UNREAD_ERROR);
   }
 
-  /** The revision, or the leaves that have replaced it. */
+  /** The revisions, or the leaves that have replaced them. */
   get docs(): Doc[] {
-    return this.#outcome.type === 'found' ? this.#outcome.docs : [];
+    return flatMap(this.#reads, ({ outcome }) => (outcome.type === 'found' ? outcome.docs : []));
+  }
+
+  /** Those of {@link docs} that have attachments. */
+  get docsWithFiles(): Doc[] {
+    return this.docs.filter((doc) => attachmentsOf(doc).length > 0);
+  }
+
+  get isRead(): boolean {
+    return this.#shortfall === undefined;
   }
 
   get lacksAttachments(): boolean {
@@ -64,42 +82,50 @@ export class RevisionDownload {
   /** What the planner has to know to choose the next request. */
   get plannerOutcome(): Outcome {
     if (this.#deferredFiles) return 'done';
-    if (this.#outcome.type !== 'found') return this.#outcome.type;
+    if (this.#shortfall) return this.#shortfall;
     if (!this.lacksAttachments) return 'done';
     const stubs = this.#lacking.map(({ name, stub }): [string, Attachment] => [name, stub]);
     const compressible = stubs.filter(([, stub]) => isCompressibleType(stub.content_type));
     return {
       sizes: stubs.map((entry) => totalStubBytes([entry])),
       compressibleBytes: totalStubBytes(compressible),
-      docBytes: this.#allowsBulk ? totalJsonLength(this.docs) : 0,
+      docBytes: this.#allowsBulk ? totalJsonLength(this.docsWithFiles) : 0,
       allowsBulk: this.#allowsBulk,
     };
   }
 
   /**
-   * Adds the outcome to `result`, and releases the documents, because the error of an earlier request
+   * Adds the outcomes to `result`, and releases the documents, because the error of an earlier request
    * may still refer to this object. A document is only added with the data of all its attachments.
    */
   moveTo(result: FetchResult): void {
-    const { revision } = this;
+    const lacking = this.#lacking.find(({ isComplete }) => !isComplete);
     if (this.#deferredFiles) {
-      for (const lacking of this.#deferredFiles)
-        result.undelivered.push({ reason: 'deferred', ...lacking });
-    } else if (!this.lacksAttachments) {
-      addOutcome(result, revision, this.#outcome);
-    } else if (this.#lacking.some(({ shared }) => shared.isRevisionMissing)) {
-      // It may have been edited and compacted in the meantime.
-      result.undelivered.push({ reason: 'missing', revision });
+      for (const files of this.#deferredFiles)
+        result.undelivered.push({ reason: 'deferred', ...files });
+    } else if (lacking) {
+      result.undelivered.push(this.#describeFailure(revisionOf(lacking.doc)));
+    } else if (this.#shortfall === 'error' || this.#shortfall === 'missing') {
+      const unread = this.#reads.filter(({ outcome }) => outcome.type === this.#shortfall);
+      for (const { revision, outcome } of unread) addOutcome(result, revision, outcome);
     } else {
-      const error = revisionError(revision, this.#attachmentError, 'fast_sync_attachment');
-      result.undelivered.push({ reason: 'failed', revision, error });
+      for (const { revision, outcome } of this.#reads) addOutcome(result, revision, outcome);
     }
-    this.recordRead(UNREAD);
+    this.#recordError(UNREAD_ERROR);
   }
 
-  recordRead(outcome: RevisionOutcome): void {
-    this.#outcome = outcome;
+  /**
+   * @param reads - One for each revision.
+   * @param options.isOmissionFinal - The other leaves do not wait for one that is omitted.
+   */
+  recordRead(reads: RevisionRead[], { isOmissionFinal = false } = {}): void {
+    this.#reads = reads;
+    const has = (type: string) => this.#reads.some(({ outcome }) => outcome.type === type);
+    this.#shortfall = SHORTFALLS.find(has);
+    if (this.#shortfall === 'omitted' && isOmissionFinal && has('found'))
+      this.#shortfall = undefined;
     this.#lacking = [];
+    if (this.#shortfall === 'error' || this.#shortfall === 'missing') return;
     for (const doc of this.docs) {
       if (!doc._attachments) continue;
       const shared: SharedResponses = { unchecked: new Map() };
@@ -110,7 +136,7 @@ export class RevisionDownload {
 
   recordFailure(error: unknown): void {
     if (this.lacksAttachments) this.#attachmentError = error;
-    else this.#outcome = { type: 'error', error };
+    else this.#recordError(error);
   }
 
   /** Only GETs are shared, so the attachments of these documents are not requested in bulk. */
@@ -120,7 +146,7 @@ export class RevisionDownload {
 
   /** Finds the attachments that need no download. Never rejects. */
   async lookUpIn(target: Database): Promise<void> {
-    const reusable = await findReusable(target, this.revision.id, this.docs.flatMap(attachmentsOf));
+    const reusable = await findReusable(target, this.id, this.docs.flatMap(attachmentsOf));
     for (const attachment of this.#lacking)
       attachment.readFromTarget = reusable.get(attachment.stub);
   }
@@ -137,7 +163,8 @@ export class RevisionDownload {
 
   /** Ends the download without a result if no attachment is needed, and returns whether it has. */
   skipUnless(isNeeded: NonNullable<DownloaderOptions['isNeeded']>): boolean {
-    if (this.#lacking.some(({ stub }) => isNeeded(this.revision, stub.digest))) return false;
+    const digests = this.#lacking.map(({ stub }) => stub.digest);
+    if (isNeeded(this.id, digests)) return false;
     this.#deferredFiles = [];
     return true;
   }
@@ -171,6 +198,19 @@ export class RevisionDownload {
     }
   }
 
+  #recordError(error: unknown): void {
+    const outcome = { type: 'error', error } as const;
+    this.recordRead(this.revisions.map((revision) => ({ revision, outcome })));
+  }
+
+  #describeFailure(revision: RevisionRef): Undelivered {
+    // It may have been edited and compacted in the meantime.
+    if (this.#lacking.some(({ shared }) => shared.isRevisionMissing))
+      return { reason: 'missing', revision };
+    const error = revisionError(revision, this.#attachmentError, 'fast_sync_attachment');
+    return { reason: 'failed', revision, error };
+  }
+
   #neededBy(doc: Doc): [string, Attachment][] {
     const needed = this.#lacking.filter((entry) => entry.doc === doc && !entry.readFromTarget);
     return needed.map(({ name, stub }) => [name, stub]);
@@ -182,7 +222,8 @@ export class RevisionDownload {
     if (transport.mayTransformBodies || isWrapped(pouch, 'bulkGet')) return false;
     if (this.#sharesAttachment) return false;
     const needed = this.#lacking.filter(({ readFromTarget }) => !readFromTarget);
-    return this.docs.length === 1 && needed.length === this.docs.flatMap(attachmentsOf).length;
+    const docs = this.docsWithFiles;
+    return docs.length === 1 && needed.length === docs.flatMap(attachmentsOf).length;
   }
 }
 
