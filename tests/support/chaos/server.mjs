@@ -116,6 +116,7 @@ export class Server {
       log('The server has crashed');
       this.#crashCount += 1;
       this.interrupt(RESTART_MS);
+      this.recordOtherFault(RESTART_MS);
     });
     for (const name of DATABASE_NAMES) this.#createDatabase(name);
     this.backUp();
@@ -652,6 +653,7 @@ export class Server {
     const replaced = this.database();
     this.#restoredAt = Date.now();
     this.#network.interrupt(0);
+    this.recordOtherFault(0);
     this.#couch.databases.delete(MAIN_DATABASE);
     if (isEmpty) this.#createDatabase(MAIN_DATABASE);
     else this.#couch.databases.set(MAIN_DATABASE, this.#backup.copy());
