@@ -11,6 +11,7 @@
 // always have one of the two.
 import { RestartRequiredError } from '../core/errors.js';
 import type { LackingFiles } from '../core/progress.js';
+import { MAX_LISTING_DELAY_MS } from '../databases/common/changes-reader.js';
 import { type Backoff, MIN_WORK_DELAY_MS } from '../http/backoff.js';
 import { isDeletion, withLeaves } from '../protocol/revisions.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
@@ -24,9 +25,6 @@ const FAILING_MISS_COUNT = 3;
 
 /** The feed is read again after 2, 8, 32, ... such reports. */
 const NEW_PASS_FACTOR = 4;
-
-/** A live feed lists a deletion, and the changes before it, well within this time. */
-const LISTING_DELAY_MS = 250;
 
 export interface DeferredDocument {
   change: Change;
@@ -249,7 +247,7 @@ export class WaitingDocuments {
   holdUnlisted(deletion: Change): void {
     const entry = this.#setWait(deletion, {
       reason: 'held',
-      dueAt: performance.now() + LISTING_DELAY_MS,
+      dueAt: performance.now() + MAX_LISTING_DELAY_MS,
     });
     entry.change = deletion;
     entry.lastBatch = Infinity;

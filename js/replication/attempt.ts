@@ -65,7 +65,7 @@ export class Attempt implements PushAttempt {
   readonly #callbacks: AttemptCallbacks;
   readonly #signal: AbortSignal;
   #batch: Batch | undefined;
-  /** Whether the current batch has sent documents to the target. */
+  /** Whether the target has accepted a document of the current batch. */
   #hasBatchWritten = false;
   #hasReachedEnd = false;
   /** In the pull of a live `sync`, resolves when the push's checkpoint covers the backlog. */
@@ -279,7 +279,8 @@ export class Attempt implements PushAttempt {
     const writing = this.#currentBatch().write(docs, callbacks);
     const result: BatchWriteResult = await writing.catch(failedWrite);
     context.stats.recordWait('write', startedAt);
-    this.#hasBatchWritten = true;
+    this.#hasBatchWritten ||=
+      result.docs.length > result.results.filter(({ error }) => error).length;
     this.#checkpointer.addSamples(result.samples);
     if (result.results.some(isDenial)) catchUpLock?.markDenied(name);
     // `last_seq` cannot advance in the middle of a batch, but a restore has to be detectable.
@@ -309,13 +310,15 @@ export class Attempt implements PushAttempt {
 
     this.#checkpointer.addSourceChanges(changes);
     this.#checkpointer.addSamples(leavesOfAll(presentChanges));
-    await this.#advance(lastSeq, changes);
+    // A retry that has failed again leaves nothing to record in a checkpoint.
+    const isFutile = batch.origin !== 'feed' && !this.#hasBatchWritten && this.#isCheckpointBlocked;
+    if (isFutile) await this.#observer?.advanced(changes, undefined);
+    else await this.#advance(lastSeq, changes);
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
     const confirmation = isCaughtUp ? this.#observer?.caughtUp() : undefined;
     const pushWait = isEnd && !isPush ? awaitLater(this.#waitForPush()) : undefined;
     const awaitsCheckpoint = isEnd && !this.#continuesDuringCheckpoint;
-    if (awaitsCheckpoint || this.#mustAwaitCheckpoint)
-      await this.#checkpointer.flush({ isAwaited: !this.hasDeferred });
+    if (awaitsCheckpoint || this.#mustAwaitCheckpoint) await this.#flushCheckpoint();
     await confirmation;
     await pushWait;
     if (isCaughtUp) await this.#finishCatchingUp();
@@ -326,6 +329,14 @@ export class Attempt implements PushAttempt {
       if (!isLive(context.options)) throwIfSet(this.#checkpointer.localSourceError);
     }
     return { type: 'batchFinished' };
+  }
+
+  /** A checkpoint that cannot advance must not delay the documents which it waits for. */
+  async #flushCheckpoint(): Promise<void> {
+    const isAwaited =
+      !this.#isCheckpointBlocked || Boolean(this.#direction.context.hasBuiltinLimits);
+    const flushing = awaitLater(this.#checkpointer.flush({ isAwaited }));
+    if (isAwaited) await flushing;
   }
 
   /** Keeps a pull from pausing while the push is still reading past the pulled documents. */

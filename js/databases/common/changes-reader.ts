@@ -8,6 +8,9 @@ import type { FeedLogin } from './feed-login.js';
 /** Rows of the first page from a server. It is small, because nothing else can start before it. */
 export const FIRST_PAGE_ROWS = 1_000;
 
+/** A local live feed lists a stored change well within this time, unless a filter excludes it. */
+export const MAX_LISTING_DELAY_MS = 250;
+
 /** Rows of later pages. They are large, because each one costs a round trip. */
 export const MAX_PAGE_ROWS = 4_000;
 

@@ -13,7 +13,12 @@ import { isSeq, seqNumber } from '../../protocol/sequences.js';
 import type { FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../../util/async.js';
 import { canonicalUrl } from '../../util/url.js';
-import type { ChangesReader, FeedOptions, FeedPage } from '../common/changes-reader.js';
+import {
+  type ChangesReader,
+  type FeedOptions,
+  type FeedPage,
+  MAX_LISTING_DELAY_MS,
+} from '../common/changes-reader.js';
 import { lateEventWaitMs, readFeed } from '../common/read-feed.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import type { PouchSource } from './pouch-source.js';
@@ -163,6 +168,7 @@ export class PouchChangesReader implements ChangesReader {
     if (this.#phase !== 'listening') this.#listen();
     while (true) {
       if (this.#liveChanges.length > 0) await beforeLivePage?.();
+      await this.#waitForRestOfWrite();
       const taken = this.#liveChanges.splice(0, this.#pageRows);
       const last = taken[taken.length - 1];
       if (last) {
@@ -172,6 +178,18 @@ export class PouchChangesReader implements ChangesReader {
       if (this.#failure) throw this.#failure.error;
       await this.#updated.wait(signal);
       throwIfAborted(signal);
+    }
+  }
+
+  /** The feed reports one write row by row. A deletion must not get a batch before the others. */
+  async #waitForRestOfWrite(): Promise<void> {
+    const { source, signal } = this.#options;
+    if (source.isRemote || !this.#liveChanges.some(({ change }) => change?.deleted)) return;
+    const updateSeq = await source.updateSeq();
+    let previousSeq: Seq | undefined;
+    while (seqNumber(this.#since) < updateSeq && this.#since !== previousSeq) {
+      previousSeq = this.#since;
+      await this.#updated.wait(signal, MAX_LISTING_DELAY_MS);
     }
   }
 

@@ -174,6 +174,21 @@ for (const { name, PouchDB, fastSync } of VARIANTS) {
       });
     }
 
+    test('it follows the copy that an idle live push gets in the same call', async (t) => {
+      const { database, url, db, watch } = await setup(t, PouchDB);
+      const { rev } = await db.put({ _id: 'scan' });
+      const push = db.replicate.to(url, { ...LIVE, fastSync });
+      await waitForEvent(push, 'paused');
+      const states = watch(() => database.docs.has('contract'));
+
+      const deletion = { _id: 'scan', _rev: rev, _deleted: true };
+      await db.bulkDocs([deletion, makeFileDoc('contract', FILE_BYTES)]);
+      await waitFor(t, () => database.get('scan')._deleted);
+      push.cancel();
+
+      assert.deepEqual([...states], [true]);
+    });
+
     test('it waits for a failing document of an earlier batch, also in a repair', async (t) => {
       const { couch, database, url, db } = await setup(t, PouchDB);
       await db.bulkDocs([{ _id: 'copy' }]);
