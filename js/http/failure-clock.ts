@@ -74,6 +74,9 @@ export class FailureClock {
   readonly #lastingKinds = new Set<WorkKind>();
   readonly #beforeReport: () => Promise<unknown>;
 
+  /** Since when no request at all has succeeded. Some fail before any layer retries them. */
+  #serverFailingSince: number | undefined;
+
   /** @param beforeReport - Must resolve within a second. */
   constructor(beforeReport: () => Promise<unknown>) {
     this.#beforeReport = beforeReport;
@@ -94,12 +97,20 @@ export class FailureClock {
     return this.#lastingKinds.has(kind);
   }
 
+  /** Call this for the outcome of every request, even an optional one. */
+  recordOutcome(hasServerFailed: boolean): void {
+    if (hasServerFailed) this.#serverFailingSince ??= performance.now();
+    else this.#serverFailingSince = undefined;
+  }
+
   /** Call this before failed work is retried. Later, call {@link end} in any case. */
   recordFailure(work: Work, error: unknown): void {
+    const now = performance.now();
+    const quietMs = (this.#serverFailingSince ?? now) + QUIET_MS - now;
     const failure = this.#failures.get(work) ?? {
       error,
-      since: performance.now(),
-      timer: startTimeout(() => void this.#reportLasting(work), QUIET_MS),
+      since: now,
+      timer: startTimeout(() => void this.#reportLasting(work), Math.max(0, quietMs)),
       isReported: false,
       isTrying: false,
     };

@@ -67,6 +67,7 @@ export class Liveness {
   /** Call this when the headers or a part of the body of a response have arrived. */
   recordResponse(status = 200, url = this.#options.databaseUrl): void {
     this.#isReachable = true;
+    this.clock.recordOutcome(status >= 500 || status === 429);
     if (status >= 500) return;
     this.#lastDataAt = performance.now();
     this.#hasDatabaseResponded ||= url.startsWith(this.#options.databaseUrl);
@@ -76,6 +77,7 @@ export class Liveness {
   /** Call this when a request has ended without a response, unless it was cancelled. */
   recordNoResponse(): void {
     this.#isReachable = false;
+    this.clock.recordOutcome(true);
   }
 
   /** For a request of PouchDB's adapter, of which only the error is known. */

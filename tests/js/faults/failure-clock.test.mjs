@@ -191,6 +191,18 @@ test('reports a failing document while those before it are uploaded', TIMEOUT, a
   push.cancel();
 });
 
+test('counts the five seconds from a failure of `GET /`', TIMEOUT, async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 1 });
+  const when = (request) => request.url !== '/db/';
+  couch.faults.add({ when, times: Infinity, action: MAINTENANCE });
+  const pull = createLocalDb(t, withWasm).replicate.from(url, { since: 0 });
+
+  await sleep(MAX_DELAY_MS);
+
+  assert.equal(pull.fastSync.status.error?.status, 503);
+  pull.cancel();
+});
+
 test('says nothing of a failure that a quick retry ends', TIMEOUT, async (t) => {
   const { couch, db, url } = await setupSynced(t, withWasm);
   for (const path of [/_changes/, /_bulk_docs/, /_bulk_get/])
