@@ -58,7 +58,7 @@ impl MethodSupport {
         let previous = self.failed.iter().find(|entry| entry.method == method);
         let consecutive_failures = previous.map_or(0, |entry| entry.consecutive_failures) + 1;
         // Without `_bulk_get`, every document would need a request of its own.
-        let gets_more_tries = method == Method::ReadLatest;
+        let gets_more_tries = method == Method::ReadLatest && self.has_served_bulk_get;
         let disabled_until = if is_rejected {
             Some(now + REJECTED_DURATION)
         } else if gets_more_tries && consecutive_failures < MAX_CONSECUTIVE_FAILURES {
