@@ -13,7 +13,7 @@ pub struct Failure {
     pub retry_after: Option<Duration>,
     /// The host will start another attempt if the job fails.
     pub has_next_attempt: bool,
-    /// The replication's delay before any further try. It is set if there would be a next attempt,
+    /// The delay before any further try. It is set if there would be a next attempt,
     /// and this kind of work has failed for several seconds.
     pub backoff: Option<Duration>,
     /// The app's `fetch` has thrown the error, possibly on purpose.

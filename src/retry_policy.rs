@@ -10,7 +10,7 @@
 //! No item is blamed if a probe fails in the same way.
 //!
 //! Once the failure is lasting ([`Failure::backoff`]), each step is tried once, a split or a retry
-//! waits for the replication's backoff, and an outage or throttling ends the job.
+//! waits for that delay, and an outage or throttling ends the job.
 
 use std::time::Duration;
 

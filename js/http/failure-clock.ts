@@ -5,7 +5,6 @@
 // app is told, and a replication with `retry` only tries again after its backoff.
 import { startTimeout, type Timer } from '../platform/timers.js';
 import { onAbort } from '../util/async.js';
-import type { Backoff } from './backoff.js';
 
 /** Leaves a second for a probe, so that the app is told within five. */
 const QUIET_MS = 4_000;
@@ -38,8 +37,8 @@ const ROLE_BY_KIND: Partial<Record<WorkKind, Role>> = {
 /** One attempt of a replication that uses the database. */
 export interface FailureWatcher {
   role: Role;
-  /** `undefined` without the `retry` option. */
-  backoff: Backoff | undefined;
+  /** The `retry` option. */
+  retries: boolean;
   /** Is called when a failure has become lasting, and for each further one. */
   onFailing: (error: unknown) => void;
   /** Is called when such a transfer is under way again. An upload shows no progress until its end. */
@@ -87,10 +86,10 @@ export class FailureClock {
     onAbort(signal, () => this.#watchers.delete(watcher));
   }
 
-  /** Returns the replication's backoff, or `undefined` if no further attempt would follow. */
-  backoffFor({ kind }: Work): Backoff | undefined {
-    const backoffs = this.#watchersOf(kind).map(([{ backoff }]) => backoff);
-    return backoffs.every(Boolean) ? backoffs[0] : undefined;
+  /** Whether another attempt follows if the work is given up. */
+  hasNextAttempt({ kind }: Work): boolean {
+    const watchers = this.#watchersOf(kind);
+    return watchers.length > 0 && watchers.every(([{ retries }]) => retries);
   }
 
   isLasting({ kind }: Work): boolean {

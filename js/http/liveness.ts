@@ -122,7 +122,8 @@ export class Liveness {
   async watchForSilence(stallTimeoutMs: number, signal: AbortSignal): Promise<void> {
     let checkedAt = performance.now();
     while (!signal.aborted) {
-      const dueAt = Math.max(checkedAt, this.#lastDataAt) + stallTimeoutMs * SILENCE_SHARE;
+      const silentSince = Math.max(checkedAt, this.#lastDataAt);
+      const dueAt = silentSince + stallTimeoutMs * SILENCE_SHARE;
       if (dueAt > performance.now()) {
         await sleep(dueAt - performance.now(), signal);
         continue;
@@ -131,7 +132,7 @@ export class Liveness {
       const health = await resolveWithin(this.probe(), stallTimeoutMs * PROBE_SHARE, signal);
       // The probe may be queued behind the attachments of another replication.
       const hasMoved =
-        this.hasRespondedSince(checkedAt) || hasQueueMovedSince(this.#context.url, checkedAt);
+        this.hasRespondedSince(checkedAt) || hasQueueMovedSince(this.#context.url, silentSince);
       const isSilent = health === undefined || !this.#isReachable;
       if (isSilent && !hasMoved && !signal.aborted) this.reportSilence();
     }

@@ -70,7 +70,7 @@ export async function withRetries<T>(
         if (options.hasProgressed?.()) tries = 1;
         const delayMs = retryAfterOf(error) ?? retryDelay(tries);
         if (signal.aborted || delayMs > MAX_RETRY_DELAY_MS) throw error;
-        const leavesItToBackoff = clock?.isLasting(work) && clock.backoffFor(work) !== undefined;
+        const leavesItToBackoff = clock?.isLasting(work) && clock.hasNextAttempt(work);
         const isLast = leavesItToBackoff || tries >= maxTriesFor(error, firstFailureAt, options);
         const hasFallenBack = await options.adapt?.({ error, tries, isLast });
         if (isLast && !hasFallenBack) throw error;

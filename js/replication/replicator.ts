@@ -216,11 +216,10 @@ export class Replicator {
 
   /** Tells the app of a failure that a lower layer is still retrying. */
   #watchFailures(attempt: number, signal: AbortSignal): void {
-    const { source, target, options, log } = this.#direction.context;
-    const backoff = options.retry ? backoffOf(options, log) : undefined;
+    const { source, target, options } = this.#direction.context;
     const { hooks } = this.#direction;
     const watcher = {
-      backoff,
+      retries: Boolean(options.retry),
       onFailing: (error: unknown) => {
         hooks.onFailing(toPublicError(failureOf(this.#state, error)));
         this.#dispatch({ type: 'failing', error, attempt });

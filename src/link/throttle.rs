@@ -80,17 +80,17 @@ impl Throttle {
 
     /// Records a throttled request, which pauses all requests and paces later ones.
     ///
-    /// `was_delayed` says that it was a retry after a backoff, so its spacing was not the cause.
+    /// `is_retry` says that it has followed a backoff, so its spacing was not the cause.
     pub(crate) fn on_throttled(
         &mut self,
         cause: ThrottleCause,
         retry_after: Option<Duration>,
-        was_delayed: bool,
+        is_retry: bool,
         now: Timestamp,
     ) {
         // A response that arrives during a pause belongs to a request that was sent before it, so
         // it is no reason to slow down further.
-        if !was_delayed && self.paused_until.is_none_or(|until| now >= until) {
+        if !is_retry && self.paused_until.is_none_or(|until| now >= until) {
             self.tighten_pacing(cause);
         }
         let pause = retry_after.unwrap_or(DEFAULT_PAUSE).min(MAX_RETRY_DELAY);

@@ -23,7 +23,7 @@ import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options
 import type { StatsCollector } from '../../core/stats.js';
 import { plannerOf } from '../../engine/planners.js';
 import { onTrap } from '../../engine/trap-guard.js';
-import { MIN_WORK_DELAY_MS, workDelayOf } from '../../http/backoff.js';
+import { MIN_WORK_DELAY_MS } from '../../http/backoff.js';
 import { CutoffError } from '../../http/body.js';
 import { classifyError, hasErrorClass, responseStatusOf } from '../../http/error-classes.js';
 import type { Work, WorkKind } from '../../http/failure-clock.js';
@@ -87,7 +87,6 @@ export class Job<Item> {
   #firstIndex = 0;
   #delivery = createDeferred<Item[]>();
   #error: unknown;
-  #wasLasting = false;
   /** The items of failed uploads that PouchDB would have sent too, until they are written. */
   readonly #failedUploads = new Set<number>();
   /** The requests in flight that the planner has cut off. */
@@ -252,21 +251,13 @@ export class Job<Item> {
       for (const index of items) this.#failedUploads.add(index);
   }
 
-  /**
-   * The first lasting failure does not call the app's `back_off_function`. In an outage it ends the
-   * attempt, which calls that as PouchDB does.
-   */
+  /** The planner's steps are few, and the app's `back_off_function` applies after the last one. */
   #describeBackoff(): BackoffState {
     const { clock } = this.#options.server.liveness;
-    const backoff = this.#work && clock.backoffFor(this.#work);
-    if (!this.#work || !backoff) return { hasNextAttempt: false, backoffMs: undefined };
-    const wasLasting = this.#wasLasting;
-    this.#wasLasting = clock.isLasting(this.#work);
-    if (!this.#wasLasting) return { hasNextAttempt: true, backoffMs: undefined };
-    return {
-      hasNextAttempt: true,
-      backoffMs: wasLasting ? workDelayOf(backoff) : MIN_WORK_DELAY_MS,
-    };
+    const work = this.#work;
+    const hasNextAttempt = work !== undefined && clock.hasNextAttempt(work);
+    const isLasting = hasNextAttempt && clock.isLasting(work);
+    return { hasNextAttempt, backoffMs: isLasting ? MIN_WORK_DELAY_MS : undefined };
   }
 
   #stopClock(): void {

@@ -193,9 +193,12 @@ impl Recovery {
         }
         if let Some(cause) = throttle_cause(failure) {
             let is_retry = job.queue[request.pending()[0]].failures > 0;
-            let was_delayed = is_retry || failure.backoff.is_some();
             link.throttle
-                .on_throttled(cause, failure.retry_after, was_delayed, now);
+                .on_throttled(cause, failure.retry_after, is_retry, now);
+        }
+        // Spacing has not helped for seconds, and would slow down the recovery.
+        if failure.backoff.is_some() {
+            link.throttle.stop_pacing();
         }
         if let Some(sizer) = link.upload_size_mut(&job.config.kind) {
             sizer.on_failure(request.upload_sample(now), now);

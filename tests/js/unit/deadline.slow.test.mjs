@@ -103,7 +103,7 @@ test('another replication waits for attachments, and reports no outage', async (
   const watching = new AbortController();
   const { liveness, stallTimeoutMs } = other.server;
   const listeners = { onFailing: onOutage, onTrying() {}, onRecovered() {} };
-  liveness.clock.watch({ role: 'source', backoff: undefined, ...listeners }, t.signal);
+  liveness.clock.watch({ role: 'source', retries: false, ...listeners }, t.signal);
   const { body } = await startDownload(remote);
 
   void liveness.watchForSilence(stallTimeoutMs, watching.signal);
