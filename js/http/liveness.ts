@@ -129,10 +129,11 @@ export class Liveness {
         continue;
       }
       checkedAt = performance.now();
+      // The download may be queued behind the attachments of another replication.
+      if (hasQueueMovedSince(this.#context.url, silentSince)) continue;
       const health = await resolveWithin(this.probe(), stallTimeoutMs * PROBE_SHARE, signal);
-      // The probe may be queued behind the attachments of another replication.
       const hasMoved =
-        this.hasRespondedSince(checkedAt) || hasQueueMovedSince(this.#context.url, silentSince);
+        this.hasRespondedSince(checkedAt) || hasQueueMovedSince(this.#context.url, checkedAt);
       const isSilent = health === undefined || !this.#isReachable;
       if (isSilent && !hasMoved && !signal.aborted) this.reportSilence();
     }
