@@ -97,7 +97,7 @@ export class Measurement {
   }
 
   /**
-   * Starts a replication, and calls it again whenever it has ended with work left.
+   * Starts a replication, and calls it again whenever a direction has ended with work left.
    *
    * @param {any} step
    */
@@ -107,10 +107,17 @@ export class Measurement {
     // Each status has to count the pending uploads, which the built-in replicator does not offer.
     const repetition = { ...step, observesStatus: false };
     this.#callTimer = setInterval(async () => {
-      if (this.#session.isRunning) return;
-      if (step.mode === 'live' || (await this.#findMissing()).length > 0)
-        await this.#call(repetition);
+      if (await this.#needsCall(step)) await this.#call(repetition);
     }, CALL_INTERVAL_MS);
+  }
+
+  /** @param {any} step */
+  async #needsCall({ mode }) {
+    const { endedDirections } = this.#session;
+    if (endedDirections.length === 0) return false;
+    if (mode === 'live') return true;
+    const missing = await this.#findMissing();
+    return missing.some(({ direction }) => endedDirections.includes(direction));
   }
 
   stopCalling() {

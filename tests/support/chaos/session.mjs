@@ -107,6 +107,11 @@ export class Session {
     return !this.#hasEnded && !this.#isCancelled;
   }
 
+  /** The directions that will transfer nothing more. */
+  get endedDirections() {
+    return this.isRunning ? [...this.#completedDirections] : this.#scope.directions;
+  }
+
   /** The error that ended the replication, if any. */
   get error() {
     return this.#error;
