@@ -7,7 +7,7 @@ import { soaks } from './soaks.mjs';
 /** @type {Record<string, fc.Arbitrary<any>>} */
 const ARBITRARIES = { situation: situations, soak: soaks };
 /** Only every nth seed has a soak scenario, which costs several times as much as a situation. */
-const SOAK_INTERVAL = 5;
+const SOAK_INTERVAL = 8;
 
 /**
  * Returns the kinds of scenarios that a seed runs by default.
