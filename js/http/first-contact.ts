@@ -109,7 +109,9 @@ class FirstContact {
     }
     if (outcome !== 'ended') {
       markConnectionsStale(url);
-      void this.#keepOpen(request, controller);
+      // The response to a try that was given up for another's must not end the next tries too.
+      if (outcome === 'timeout') void this.#keepOpen(request, controller);
+      else controller.abort();
       return undefined;
     }
 
