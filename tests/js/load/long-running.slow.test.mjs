@@ -132,7 +132,8 @@ test(
     database.isShardBusy = (id) => id === 'unreadable';
     database.bulkDocs([{ _id: 'unreadable' }]);
     await sleep(HOUR_MS);
-    assert.ok(couch.countRequests() < 1_500, `${couch.countRequests()} requests`);
+    // PouchDB starts an attempt of several requests about once a second.
+    assert.ok(couch.countRequests() < HOUR_MS / 1000, `${couch.countRequests()} requests`);
 
     database.bulkDocs([{ _id: 'new' }]);
     await sleep(70_000);

@@ -187,7 +187,9 @@ describe('fetching documents', TEST_OPTIONS, () => {
         );
         assert.equal(Reflect.get(failed[0].error, 'id'), blockedId);
         const requestCount = couch.countRequests(/_bulk_get|note/);
-        assert.ok(requestCount < 60, `${requestCount} requests`);
+        // If its very first `_bulk_get` fails, PouchDB sends a GET for each document too.
+        const maxCount = blockedId === 'note-00000' ? 210 : 60;
+        assert.ok(requestCount < maxCount, `${requestCount} requests`);
       });
     }
 
