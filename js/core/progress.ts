@@ -81,8 +81,8 @@ export class ProgressMeter {
   #changesInBatch = 0;
   /** `null` if the source does not report how many changes are left. */
   #changesAfterBatch: number | null = null;
-  /** The documents of the current batch that are not done, with the leaves that the target may lack. */
-  readonly #unwrittenRevs = new Map<string, readonly { rev: string }[]>();
+  /** The documents of the current batch that are not done. */
+  readonly #unwrittenIds = new Set<string>();
   /** Set from the start of an attempt until its first batch, which may repeat earlier changes. */
   #isNewAttempt = false;
 
@@ -100,7 +100,7 @@ export class ProgressMeter {
 
   /** The changes that were written, found on the target or deferred. */
   get processedChanges(): number {
-    return this.#changesBeforeBatch + this.#changesInBatch - this.#unwrittenRevs.size;
+    return this.#changesBeforeBatch + this.#changesInBatch - this.#unwrittenIds.size;
   }
 
   /** `listener` is called when the estimate may have changed. */
@@ -135,8 +135,8 @@ export class ProgressMeter {
     this.#isNewAttempt = false;
     this.#changesInBatch = rows.length;
     this.#changesAfterBatch = changesAfterBatch;
-    this.#unwrittenRevs.clear();
-    for (const { id, leaves } of rows) this.#unwrittenRevs.set(id, leaves);
+    this.#unwrittenIds.clear();
+    for (const { id } of rows) this.#unwrittenIds.add(id);
     this.#report();
   }
 
@@ -146,7 +146,7 @@ export class ProgressMeter {
    */
   finishBatch(ids: string[], waitingIds: Set<string>, heldIds: Set<string>): void {
     for (const id of ids) {
-      this.#unwrittenRevs.delete(id);
+      this.#unwrittenIds.delete(id);
       if (!waitingIds.has(id) || heldIds.has(id)) this.#setFiles(id, []);
       if (waitingIds.has(id)) this.#waitingIds.add(id);
       if (heldIds.has(id)) this.#heldIds.add(id);
@@ -175,10 +175,9 @@ export class ProgressMeter {
   recordDiff(rows: DocLeaves[], missing: RevisionSet, failed: { id: string }[]): void {
     const failedIds = new Set(failed.map(({ id }) => id));
     for (const { id } of rows) {
-      if (failedIds.has(id)) continue;
-      const leaves = missing.revisionsOf(id);
-      if (leaves.length === 0) this.#backlog.presentDocs += 1;
-      if (this.#unwrittenRevs.has(id)) this.#setUnwritten(id, leaves);
+      if (failedIds.has(id) || missing.hasDocument(id)) continue;
+      this.#backlog.presentDocs += 1;
+      if (!this.#files.has(id)) this.#unwrittenIds.delete(id);
     }
   }
 
@@ -209,9 +208,10 @@ export class ProgressMeter {
 
   recordWritten(revisions: { id: string; rev: string }[]): void {
     for (const { id, rev } of revisions) {
-      if (this.#files.has(id)) this.#removeFiles(id, rev);
-      const others = this.#unwrittenRevs.get(id)?.filter((leaf) => leaf.rev !== rev);
-      if (others) this.#setUnwritten(id, others);
+      // The feed may have brought a later revision with files of its own.
+      const otherFiles = this.#files.get(id)?.filter((file) => file.rev !== rev);
+      if (otherFiles) this.#setFiles(id, otherFiles);
+      if (!this.#files.has(id)) this.#unwrittenIds.delete(id);
     }
     this.#report();
   }
@@ -299,19 +299,6 @@ export class ProgressMeter {
     const endTime = last.time + (remainingBytes / measuredBytes) * (last.time - first.time);
     const remainingMs = endTime - performance.now();
     return remainingMs > 0 ? remainingMs / 1000 : null;
-  }
-
-  #setUnwritten(id: string, leaves: readonly { rev: string }[]): void {
-    if (leaves.length > 0 || this.#files.has(id)) this.#unwrittenRevs.set(id, leaves);
-    else this.#unwrittenRevs.delete(id);
-  }
-
-  #removeFiles(id: string, writtenRev: string): void {
-    const files = this.#files.get(id) ?? [];
-    const otherFiles = files.filter(({ rev }) => rev !== writtenRev);
-    // Such a note is only done with its batch, because another of its leaves may fail again.
-    const isRetriedNote = this.#waitingIds.has(id) && !files.some(({ isLarge }) => isLarge);
-    if (!isRetriedNote) this.#setFiles(id, otherFiles);
   }
 
   #setFiles(id: string, files: PendingFile[]): void {

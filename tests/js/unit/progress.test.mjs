@@ -27,33 +27,6 @@ test('a document of a later batch does not count for the current one', () => {
   assert.equal(progress.processedChanges, 0);
 });
 
-test('a document is pending until its last missing leaf is written', () => {
-  const progress = new ProgressMeter();
-  const rows = [row('note', '1-a', '1-b', '1-c')];
-  progress.startBatch(rows, 0);
-  progress.recordDiff(
-    rows,
-    new RevisionSet(['1-a', '1-b'].map((rev) => ({ id: 'note', rev }))),
-    [],
-  );
-
-  progress.recordWritten([{ id: 'note', rev: '1-b' }]);
-  assert.equal(progress.estimate().otherChanges, 1);
-
-  progress.recordWritten([{ id: 'note', rev: '1-a' }]);
-  assert.equal(progress.estimate().otherChanges, 0);
-});
-
-test('a retry that writes one of two leaves keeps the document pending', () => {
-  const progress = new ProgressMeter();
-  progress.startBatch([row('note', '1-a', '1-b')], 0);
-  progress.finishBatch(['note'], new Set(['note']), new Set());
-
-  progress.recordWritten([{ id: 'note', rev: '1-b' }]);
-
-  assert.equal(progress.estimate().otherChanges, 1);
-});
-
 test('a held document that reads its file again does not hide a waiting note', () => {
   const progress = new ProgressMeter();
   const ids = ['album', 'note'];
