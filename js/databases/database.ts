@@ -283,8 +283,8 @@ export abstract class Database {
    *
    * @param _request - The data of its attachments is not read yet.
    */
-  findLargeUploads(_request: WriteRequest): Promise<Map<Doc, LackingFiles>> {
-    return Promise.resolve(new Map<Doc, LackingFiles>());
+  findLargeUploads(_request: WriteRequest): Promise<LackingFiles[]> {
+    return Promise.resolve([]);
   }
 
   /** Lets the app's open indexes catch up with what was written. */

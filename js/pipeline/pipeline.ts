@@ -477,9 +477,9 @@ export class Pipeline {
     // A wrapper may have renamed documents, which then cannot be read again.
     const listed = read.docs.filter(({ _id }) => missing.hasDocument(_id));
     const large = await stages.writer.findLargeUploads(listed, signal);
-    if (large.size === 0) return read;
+    if (large.length === 0) return read;
     const undelivered = [...read.undelivered];
-    for (const lacking of large.values()) {
+    for (const lacking of large) {
       context.stats.progress.expectFiles(lacking);
       undelivered.push({ reason: 'deferred', ...lacking });
     }

@@ -116,7 +116,7 @@ export class DocumentWriter {
    *
    * @param docs - Their data is not read yet.
    */
-  findLargeUploads(docs: Doc[], signal: AbortSignal): Promise<Map<Doc, LackingFiles>> {
+  findLargeUploads(docs: Doc[], signal: AbortSignal): Promise<LackingFiles[]> {
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
     return this.#context.target.findLargeUploads({ docs, signal, readAncestor });
   }

@@ -140,7 +140,7 @@ export class CouchDatabase extends Database {
     return createServerDiff(this.server, settings);
   }
 
-  override findLargeUploads(request: WriteRequest): Promise<Map<Doc, LackingFiles>> {
+  override findLargeUploads(request: WriteRequest): Promise<LackingFiles[]> {
     return findLargeUploads(this.server, request);
   }
 

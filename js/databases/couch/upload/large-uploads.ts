@@ -2,7 +2,6 @@
 // server already has do not count, because they are sent as stubs.
 import type { LackingFiles } from '../../../core/progress.js';
 import { attachmentsOf } from '../../../protocol/revisions.js';
-import type { Doc } from '../../../protocol/types.js';
 import { toLackingFiles } from '../../common/lacking-files.js';
 import type { WriteRequest } from '../../common/transfer.js';
 import type { Server } from '../server/server.js';
@@ -12,17 +11,15 @@ import { copyWithStubs } from './upload-stubs.js';
 export async function findLargeUploads(
   target: Server,
   request: WriteRequest,
-): Promise<Map<Doc, LackingFiles>> {
+): Promise<LackingFiles[]> {
   const candidates = request.docs.filter(
     (doc) => doc._attachments && toLackingFiles(doc, attachmentsOf(doc)).isLarge,
   );
   const copies = await copyWithStubs(candidates, target, request);
-  const uploads = new Map<Doc, LackingFiles>();
-  for (const doc of candidates) {
+  const uploads = candidates.map((doc) => {
     const sent = copies.get(doc) ?? doc;
     const stubs = attachmentsOf(doc).filter(([name, stub]) => sent._attachments?.[name] === stub);
-    const lacking = toLackingFiles(doc, stubs);
-    if (lacking.isLarge) uploads.set(doc, lacking);
-  }
-  return uploads;
+    return toLackingFiles(doc, stubs);
+  });
+  return uploads.filter(({ isLarge }) => isLarge);
 }
