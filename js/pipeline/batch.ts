@@ -126,7 +126,8 @@ export class Batch {
       upload ?? (await stages.writer.write(request, { onConfirmed: onPart, onFailed }));
     let result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
     if (this.origin !== 'deferred') result = this.#deferDenials(result);
-    if (isDivided && context.target.isRemote) result = await this.#retryEarlyDenials(result);
+    if (isDivided && context.target.isRemote && this.origin !== 'retries')
+      result = await this.#retryEarlyDenials(result);
 
     // As in PouchDB, a denied document is reported to the app, and is not retried.
     const failures = result.results.filter((row) => row.error && !isDenial(row));
@@ -250,8 +251,7 @@ export class Batch {
     const retriedIds = new Set<string>();
     for (const [index, change] of changes.entries()) {
       if (!deniedIds.has(change.id)) continue;
-      const isRetry = this.origin === 'retries';
-      if (isRetry || !changes.slice(index, index + batchSize).some(mayBeParent)) continue;
+      if (!changes.slice(index, index + batchSize).some(mayBeParent)) continue;
       stages.waiting.hold(change);
       retriedIds.add(change.id);
     }
@@ -310,10 +310,8 @@ export class Batch {
 
     const present = rejected.filter(({ _id }) => !diff.missing.hasDocument(_id));
     return {
-      docs: result.docs.filter((doc) => !present.includes(doc)),
-      results: result.results.filter(({ id }) => !present.some(({ _id }) => _id === id)),
+      ...withoutDocuments(result, new Set(present.map(({ _id }) => _id))),
       fatalError: present.length < rejected.length ? result.fatalError : undefined,
-      samples: result.samples,
       present: present.map(revisionOf),
     };
   }
