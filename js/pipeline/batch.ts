@@ -125,7 +125,7 @@ export class Batch {
     const rawResult =
       upload ?? (await stages.writer.write(request, { onConfirmed: onPart, onFailed }));
     let result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
-    if (this.origin !== 'deferred') result = this.#deferDenials(result);
+    if (this.origin !== 'deferred') result = this.#postponeDenials(result);
     if (isDivided && context.target.isRemote && this.origin !== 'retries')
       result = await this.#retryEarlyDenials(result);
 
@@ -259,14 +259,18 @@ export class Batch {
   }
 
   /**
-   * A document may be denied only because it has passed a deferred parent. So it is not reported
-   * yet, and is sent again after the deferred documents.
+   * A document may be denied only because it has passed a parent that is deferred or held. So it is
+   * not reported yet, and is sent again after those documents.
    */
-  #deferDenials(result: BatchWriteResult): BatchWriteResult {
+  #postponeDenials(result: BatchWriteResult): BatchWriteResult {
     const { waiting } = this.#params.stages;
     const denials = result.results.filter(mayDependOnOrder).filter(({ id }) => this.#isListed(id));
-    if (denials.length === 0 || !waiting.hasDeferred) return result;
-    for (const denial of denials) waiting.defer(this.#changeOf(denial), []);
+    if (denials.length === 0) return result;
+    const changes = denials.map((denial) => this.#changeOf(denial));
+    if (waiting.hasDeferred) for (const change of changes) waiting.defer(change, []);
+    else if (this.origin === 'feed' && waiting.hasHeld)
+      for (const change of changes) waiting.hold(change);
+    else return result;
     return withoutDocuments(result, new Set(denials.map(({ id }) => id)));
   }
 

@@ -23,8 +23,8 @@ import { RetryRounds } from './retry-rounds.js';
  */
 const FAILING_MISS_COUNT = 3;
 
-/** The feed is read again after 2, 8, 32, ... such reports. */
-const NEW_PASS_FACTOR = 4;
+/** The feed is read again after this many such reports. The last one takes over a week. */
+const NEW_PASS_COUNTS = [2, 8, 32, 128, 512, 2_048, 8_192, 32_768, 131_072, 524_288];
 
 export interface DeferredDocument {
   change: Change;
@@ -49,7 +49,7 @@ interface Entry {
   wasTriedInAttempt: boolean;
   /** The number of the batch since which the document waits. An edit does not change that. */
   firstBatch: number;
-  /** The number of the batch that has listed `change`. */
+  /** The number of the batch that has listed `change`, or `Infinity` if none has yet. */
   lastBatch: number;
 }
 
@@ -104,12 +104,18 @@ export class WaitingDocuments {
   }
 
   get hasDeferred(): boolean {
-    return this.#list().some((entry) => this.#isDeferred(entry));
+    return this.#find((entry) => this.#isDeferred(entry)) !== undefined;
+  }
+
+  /** Whether a document is held that is no deletion. */
+  get hasHeld(): boolean {
+    const isHeld = (entry: Entry) => entry.wait.reason === 'held' && !this.#isDeletion(entry);
+    return this.#find(isHeld) !== undefined;
   }
 
   /** The error of the first document that is failing, or `undefined` if none is. */
   get firstError(): unknown {
-    return this.#list().find(({ wait }) => wait.error !== undefined)?.wait.error;
+    return this.#find(({ wait }) => wait.error !== undefined)?.wait.error;
   }
 
   has(id: string): boolean {
@@ -397,6 +403,11 @@ export class WaitingDocuments {
     return Array.from(this.#entries.values());
   }
 
+  #find(matches: (entry: Entry) => boolean): Entry | undefined {
+    for (const entry of this.#entries.values()) if (matches(entry)) return entry;
+    return undefined;
+  }
+
   #add(change: Change, wait: Wait): void {
     if (wait.error !== undefined) {
       if (this.firstError === undefined) this.#rounds.restart();
@@ -462,8 +473,8 @@ export class WaitingDocuments {
   }
 
   #needsNewPass({ change, wait }: Entry): boolean {
-    const count = wait.reason === 'missing' ? this.#misses.get(change.id)?.count : undefined;
-    return Number.isInteger(Math.log2((count ?? 1) / 2) / Math.log2(NEW_PASS_FACTOR));
+    const misses = wait.reason === 'missing' ? this.#misses.get(change.id) : undefined;
+    return misses !== undefined && NEW_PASS_COUNTS.includes(misses.count);
   }
 
   #dueAtOf({ change, wait }: Entry): number {
@@ -500,12 +511,12 @@ export class WaitingDocuments {
     const now = performance.now();
     const isReady = (entry: Entry) =>
       entry.wait.reason === 'held' && !this.#isDeferred(entry) && this.#dueAtOf(entry) <= now;
-    const blocksAll = this.#findBlockedBatch((entry) => !this.#isDeletion(entry));
-    const blocksReady = this.#findBlockedBatch(
+    const behindChanges = this.#findBlockedBatch((entry) => !this.#isDeletion(entry));
+    const behindAnything = this.#findBlockedBatch(
       (entry) => !this.#isDeletion(entry) || !isReady(entry),
     );
     return (entry) => {
-      const batch = isReady(entry) ? blocksReady : blocksAll;
+      const batch = isReady(entry) ? behindAnything : behindChanges;
       return this.#isDeletion(entry) && batch !== undefined && entry.lastBatch >= batch;
     };
   }

@@ -215,3 +215,33 @@ for (const [description, isDenied] of Object.entries({
     return { storedCount: database.docs.size, deniedIds: errors.map(({ id }) => id).sort() };
   });
 }
+
+testParity('a comment arrives although its photo has to be sent again', async (context) => {
+  const { couch, database, url, db } = context;
+  const { rev } = await db.put({ _id: 'album' });
+  for (const id of ['photo-1', 'photo-2', 'photo-3'])
+    await db.put({ ...makePhoto(id, 200_000), parent: 'album' });
+  await db.put({ _id: 'album', _rev: rev, title: 'renamed' });
+  await db.bulkDocs(makeDocs(120));
+  await db.put({ _id: 'comment', parent: 'photo-1' });
+  const before = (entry) => {
+    const ids = idsOfUpload(entry);
+    const isOrphan = ({ parent }) => parent && !ids.includes(parent) && !database.docs.has(parent);
+    const { docs } = entry.bodyJSON;
+    database.bulkDocs(
+      docs.filter((doc) => !isOrphan(doc)),
+      { new_edits: false },
+    );
+    const body = docs.filter(isOrphan).map(({ _id }) => ({ id: _id, error: 'forbidden' }));
+    return { status: 201, headers: {}, body };
+  };
+  couch.faults.add({
+    when: { path: UPLOAD },
+    times: Infinity,
+    action: { name: 'gateway', before },
+  });
+
+  await db.replicate.to(url);
+
+  return { hasComment: database.docs.has('comment') };
+});
