@@ -154,8 +154,12 @@ export class DeferredTransfer {
 
   /** A local document may have been edited or made private at any time since it was listed. */
   #enqueue(changes: Change[], diff: DiffResult): FetchJob {
-    const { source, options } = this.#options.context;
-    const refresh = source.revisionTrees?.followEdits({ options, changes });
+    const { context, stages, signal } = this.#options;
+    const refresh = context.source.revisionTrees?.followEdits({
+      options: context.options,
+      changes,
+      compare: (documents) => stages.diff(documents, signal),
+    });
     return this.#downloader.enqueue(selectDiff(diff, changes).missing.list(), refresh);
   }
 

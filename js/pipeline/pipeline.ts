@@ -427,6 +427,7 @@ export class Pipeline {
     const refresh = source.revisionTrees?.followEdits({
       options,
       changes,
+      compare: (documents) => this.#options.stages.diff(documents, this.#signal),
       // An earlier attempt may have listed a retry.
       startSeq: origin === 'feed' ? this.#startSeq : undefined,
       onReplaced: (seq) => this.#shortcuts.compareUpTo(seq),

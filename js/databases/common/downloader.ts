@@ -1,7 +1,8 @@
 // The interface with which the documents of a database are read, with their attachments.
 import type { LackingFiles } from '../../core/progress.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
-import type { Change, Doc, RevisionRef } from '../../protocol/types.js';
+import type { DiffResult } from '../../protocol/diff-result.js';
+import type { Change, Doc, DocLeaves, RevisionRef } from '../../protocol/types.js';
 
 export interface DownloaderOptions {
   /** Nothing was ever written to the target, so it is not searched for attachments. */
@@ -51,6 +52,8 @@ export interface RefreshOptions {
   options: ReplicateOptions;
   /** The rows that have listed the documents. */
   changes: readonly Change[];
+  /** Asks the target about leaves that the feed has not listed. */
+  compare: (documents: DocLeaves[]) => Promise<DiffResult>;
   /** The source's sequence before those rows were read, if it is known. */
   startSeq?: number;
   /** Is called if leaves up to this sequence were read in place of earlier revisions. */

@@ -70,6 +70,7 @@ export class CurrentLeaves {
   ): Promise<DocLeaves[]> {
     const { source, changes } = this.#options;
     const known = (this.#knownLeaves ??= new RevisionSet(leavesOfAll(changes)));
+    const grown: DocLeaves[] = [];
     const lookUp = async ({ id, leaves }: DocLeaves): Promise<DocLeaves[]> => {
       // The app's own `revsDiff` or `bulkGet` may have named other leaves than the feed.
       for (const leaf of leaves) known.add(leaf);
@@ -78,11 +79,26 @@ export class CurrentLeaves {
       const kept = leaves.filter(isLeaf);
       const revisions = Array.from(tree.keys(), (rev) => ({ id, rev }));
       const added = revisions.filter((revision) => isLeaf(revision) && !known.has(revision));
+      for (const leaf of added) known.add(leaf);
       const hasEdit = added.some(({ rev }) => countsNewBranches || tree.get(rev)?.isDeleted);
-      return hasEdit || kept.length < leaves.length ? [{ id, leaves: [...kept, ...added] }] : [];
+      if (!hasEdit && kept.length === leaves.length) return [];
+      const document = { id, leaves: [...kept, ...added] };
+      if (document.leaves.length > leaves.length) grown.push(document);
+      return [document];
     };
     const edited = await pMap(documents, lookUp, { concurrency: MAX_CONCURRENT_TREE_READS });
-    return edited.flat();
+    return this.#withoutPulled(edited.flat(), grown);
+  }
+
+  /** A document that has more leaves than before may have got them from the target. */
+  async #withoutPulled(edited: DocLeaves[], grown: DocLeaves[]): Promise<DocLeaves[]> {
+    if (grown.length === 0) return edited;
+    const { missing, failed } = await this.#options.compare(grown);
+    return edited.map((document) => {
+      const { id } = document;
+      const isCompared = grown.includes(document) && !failed.some((row) => row.id === id);
+      return isCompared ? { id, leaves: missing.revisionsOf(id) } : document;
+    });
   }
 
   async #read(leaves: RevisionRef[]): Promise<FetchResult> {

@@ -86,6 +86,22 @@ for (const { name, PouchDB, fastSync } of VARIANTS) {
       assert.deepEqual([...states], [1]);
     });
 
+    test('leaves that were pulled after it was listed are not sent back', async (t) => {
+      const { couch, database, url, db } = await setup(t, PouchDB);
+      database.bulkDocs([makeRival('note', { _deleted: true })], { new_edits: false });
+      const { rev } = await db.put({ _id: 'note' });
+      const before = async () => void (await db.replicate.from(url, { fastSync: false }));
+      couch.faults.add({ when: { path: /_revs_diff/ }, action: { name: 'pull', before } });
+
+      await db.replicate.to(url, { fastSync });
+
+      const sent = couch.findRequests(UPLOAD).flatMap(({ bodyJSON }) => bodyJSON.docs);
+      assert.deepEqual(
+        sent.map(({ _rev }) => _rev),
+        [rev],
+      );
+    });
+
     test('no leaf is uploaded if the request for all of them is refused', async (t) => {
       const { couch, database, url, db } = await setup(t, PouchDB);
       await db.put({ _id: 'note' });

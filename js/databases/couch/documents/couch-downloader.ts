@@ -35,10 +35,10 @@ import { findSharingDocs } from '../attachments/shared-downloads.js';
 import { defaultDownloadLimits, defaultReadSettings, Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server } from '../server/server.js';
+import { DocumentDownload } from './document-download.js';
 import { primePreflight } from './prime-preflight.js';
 import { readRevisions } from './read-revisions.js';
 import type { ResultsPart } from './results-stream.js';
-import { DocumentDownload } from './document-download.js';
 
 /** Documents that are looked up in the target at once. */
 const MAX_CONCURRENT_LOOKUPS = 20;
