@@ -37,7 +37,7 @@ async function setupSynced(t, PouchDB) {
 }
 
 /** Starts a live sync while some requests fail for `durationMs`, and measures it. */
-async function measureFailure(t, PouchDB, { path, action, durationMs, options }) {
+async function measureFailure(t, PouchDB, { path, action, durationMs, options = {} }) {
   const { couch, db, url, isInSync } = await setupSynced(t, PouchDB);
   const fault = couch.faults.add({ when: { path }, times: Infinity, action });
   const sync = db.sync(url, { ...LIVE, ...options });

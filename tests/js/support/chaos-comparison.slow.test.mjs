@@ -13,6 +13,7 @@ const BUILTIN = {
   failedCalls: 0,
   firstPushMs: 21_000,
   lastMs: 22_000,
+  calls: 1,
   faultMs: 100,
   toldMs: 100,
   silentMs: 0,

@@ -304,7 +304,7 @@ const timeline = fc
 
 /**
  * @param {object} overrides Fields of `deployment`, `app`, `call` and `past`.
- * @param {fc.Arbitrary<any[]>} episodes They replace the timeline.
+ * @param {fc.Arbitrary<any>} episodes They replace the timeline.
  * @param {number} atMs
  */
 function combine(overrides, episodes, atMs) {
