@@ -254,7 +254,8 @@ export class Pipeline {
   async #readFeed(): Promise<void> {
     const { source, target } = this.#context;
     if (source.revisionTrees) this.#startSeq = await source.updateSeq();
-    await this.#waitForDueRetries();
+    // Otherwise, the feed has to be requested at once, because it may be the login.
+    if (!this.#options.stages.waiting.isEmpty) await this.#waitForDueRetries();
     let isCaughtUp = false;
     let isFirstBatch = true;
     while (true) {

@@ -64,7 +64,6 @@ for (const [name, editor] of Object.entries(EDITORS)) {
       const actual = await autosave(t, PouchDB, editor);
 
       const summary = JSON.stringify({ expected, actual });
-      t.diagnostic(summary);
       assert.ok(actual.requestCount <= expected.requestCount * MAX_REQUEST_RATIO, summary);
       // At most, the save has just missed a batch: its diff, upload and checkpoint.
       assert.ok(actual.delayMs <= (4 + 2) * ROUND_TRIP_MS, summary);
