@@ -7,6 +7,8 @@ import { MAINTENANCE_RETRY_AFTER_MS } from './gateway.mjs';
 const STALL_TIMEOUT_MS = 20_000;
 /** The status counts the pending uploads when a push starts, is under way, and has caught up. */
 const STATUS_COUNTS = 3;
+/** `RESTORE_SAMPLE_ROWS` in js/pending/remote-state.ts. */
+const RESTORE_SAMPLE_ROWS = 50;
 
 /**
  * @typedef {object} Case
@@ -58,14 +60,25 @@ export const ACCEPTED_DIFFERENCES = [
     },
   },
   {
-    difference: 'If the app observes the status, pending changes are read a few more times',
-    reason: 'They have to be counted. PouchDB has no status',
+    difference:
+      'Local changes are read more often if the app observes the status, or has only one checkpoint',
+    reason:
+      'Pending uploads have to be counted, and each attempt has to look for a restore. PouchDB does neither',
     respects: ['more-local-operations'],
-    getAllowance({ scenario: { steps } }) {
-      if (!steps.some(({ observesStatus }) => observesStatus)) return 0;
+    getAllowance({ scenario: { steps }, plugin }) {
       const imports = steps.filter(({ type, writer }) => type === 'import' && writer !== 'server');
-      return STATUS_COUNTS * imports.reduce((sum, { count }) => sum + count, 0);
+      const changeCount = imports.reduce((sum, { count }) => sum + count, 0);
+      const counts = steps.some(({ observesStatus }) => observesStatus) ? STATUS_COUNTS : 0;
+      const samples = steps.some(({ options }) => options?.checkpoint) ? plugin.failedRequests : 0;
+      return counts * changeCount + samples * RESTORE_SAMPLE_ROWS;
     },
+  },
+  {
+    difference: 'With `filesLast`, the last file arrives up to two round trips later',
+    reason: 'Files and the deletions behind them get a diff of their own, after the notes',
+    respects: ['last-document-later'],
+    getAllowance: ({ scenario: { apps, deployment } }) =>
+      apps[0].fastSync.filesLast ? 2 * deployment.roundTripMs : 0,
   },
 ];
 
