@@ -7,7 +7,8 @@
 //! 2. The items are split, down to the single one that fails.
 //! 3. A revision that `_bulk_get` does not deliver gets a GET.
 //!
-//! No item is blamed if a probe fails in the same way.
+//! No item is blamed if a probe fails in the same way. Only a small document that the server keeps
+//! refusing is blamed without one.
 //!
 //! Once the failure is lasting ([`Failure::backoff`]), each step is tried once, a split or a retry
 //! waits for that delay, and an outage or throttling ends the job.
@@ -25,6 +26,9 @@ const SERVICE_UNAVAILABLE: u16 = 503;
 
 /// Tries of a single item before it is reported as failed. Few, because the host retries it later.
 const MAX_ITEM_TRIES: u32 = 3;
+
+/// The same for an upload that the server has responded to. PouchDB sends it only once.
+const MAX_REFUSED_UPLOAD_TRIES: u32 = 2;
 
 /// Tries while the server is down or throttles. Their delays add up to about 16 s.
 const MAX_TRIES: u32 = 7;
@@ -162,22 +166,25 @@ impl FailedTry {
         // The first network error usually means a closed connection. A download is cheap to repeat.
         let is_worth_repeating = self.failure.class == ErrorClass::Network
             || (self.method.is_optimization() && !is_timeout);
-        if is_worth_repeating && self.failures == 1 && !self.is_lasting() {
-            return Decision::Retry;
-        }
+        let repeats = is_worth_repeating && self.failures == 1 && !self.is_lasting();
+        // A probe would cost as much as the next try of this document.
+        let needs_no_probe = self.is_refused_upload()
+            && self.item_count == 1
+            && !self.is_large_upload
+            && (self.has_item_tries_left() || self.is_lasting());
+        let is_last = is_timeout || self.is_lasting() || self.is_expensive();
         let max_tries = if self.failure.is_from_app {
             MAX_TRIES_WITH_APP_ERROR
         } else {
             MAX_TRIES
         };
         match self.health {
+            None if repeats && !self.is_expensive() => Decision::Retry,
+            None if needs_no_probe => self.isolate_transient_error(),
             None => Decision::Probe,
+            Some(Health::Responding) if repeats => Decision::Retry,
             Some(Health::Responding) => self.isolate_transient_error(),
-            Some(_)
-                if is_timeout || self.leaves_it_to_next_attempt() || self.failures >= max_tries =>
-            {
-                Decision::FailJob
-            }
+            Some(_) if is_last || self.failures >= max_tries => Decision::FailJob,
             Some(_) => Decision::Retry,
         }
     }
@@ -203,13 +210,26 @@ impl FailedTry {
     }
 
     fn has_item_tries_left(&self) -> bool {
-        self.failures < MAX_ITEM_TRIES && !self.follows_failed_item && !self.is_lasting()
+        let max_tries = if self.is_refused_upload() {
+            MAX_REFUSED_UPLOAD_TRIES
+        } else {
+            MAX_ITEM_TRIES
+        };
+        self.failures < max_tries && !self.follows_failed_item && !self.is_lasting()
+    }
+
+    fn is_refused_upload(&self) -> bool {
+        self.method == Method::Write && self.failure.class == ErrorClass::ServerError
     }
 
     /// The next attempt finds out with small requests whether the server is back.
     fn leaves_it_to_next_attempt(&self) -> bool {
-        let is_expensive = self.is_large_upload && self.failures > 1;
-        self.is_lasting() || (is_expensive && self.failure.has_next_attempt)
+        self.is_lasting() || (self.is_expensive() && self.failures > 1)
+    }
+
+    /// A retry would send more than a new attempt does before it finds the server down.
+    fn is_expensive(&self) -> bool {
+        self.is_large_upload && self.failure.has_next_attempt
     }
 
     fn is_lasting(&self) -> bool {

@@ -87,6 +87,39 @@ fn leaves_a_large_upload_to_the_next_attempt_once_it_was_throttled_twice() {
 }
 
 #[test]
+fn repeats_a_broken_large_upload_only_if_the_server_responds() {
+    for (health, expected_count) in [(Health::Down, 1), (Health::Responding, 2)] {
+        let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 0);
+        harness.health = health;
+        harness.enqueue(1, 400_000);
+        let failure = Failure {
+            has_next_attempt: true,
+            ..Network.into()
+        };
+        let request = harness.expect_one_request();
+        harness.fail(&request, failure);
+        let retries = harness.serve(failure, |_| false);
+        assert_eq!(1 + retries.len(), expected_count, "{health:?}");
+        assert_eq!(harness.has_failed(), health == Health::Down);
+    }
+}
+
+#[test]
+fn sends_a_refused_document_twice() {
+    let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 1);
+    assert_eq!(harness.serve(ServerError, |_| true).len(), 2);
+    harness.expect_delivery(1, &[0]);
+}
+
+#[test]
+fn needs_no_probe_to_blame_a_small_document_that_is_still_refused() {
+    let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 1);
+    harness.health = Health::Down;
+    assert_eq!(harness.serve(lasting(ServerError), |_| true).len(), 1);
+    harness.expect_delivery(1, &[0]);
+}
+
+#[test]
 fn isolates_an_item_with_one_request_for_each_backoff_once_the_failure_lasts() {
     let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 16);
     let started_at = harness.now;
