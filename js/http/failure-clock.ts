@@ -71,6 +71,8 @@ export class FailureClock {
   readonly #failures = new Map<Work, Failure>();
   /** These outlast an attempt. */
   readonly #lastingKinds = new Set<WorkKind>();
+  /** Since when work had been failing when it was aborted. A restart must not delay the report. */
+  readonly #abortedSince = new Map<WorkKind, number>();
   readonly #beforeReport: () => Promise<unknown>;
 
   /** Since when no request at all has succeeded. Some fail before any layer retries them. */
@@ -105,10 +107,11 @@ export class FailureClock {
   /** Call this before failed work is retried. Later, call {@link end} in any case. */
   recordFailure(work: Work, error: unknown): void {
     const now = performance.now();
-    const quietMs = (this.#serverFailingSince ?? now) + QUIET_MS - now;
+    const since = this.#abortedSince.get(work.kind) ?? now;
+    const quietMs = Math.min(since, this.#serverFailingSince ?? now) + QUIET_MS - now;
     const failure = this.#failures.get(work) ?? {
       error,
-      since: now,
+      since,
       timer: startTimeout(() => void this.#reportLasting(work), Math.max(0, quietMs)),
       isReported: false,
       isTrying: false,
@@ -140,6 +143,7 @@ export class FailureClock {
     const isResolved = !failures.some(([work]) => work.hasFailedPart?.());
     if (isResolved) for (const [work] of failures) this.end(work);
     this.#lastingKinds.delete(kind);
+    this.#abortedSince.delete(kind);
     if (!isResolved) return;
     for (const [watcher, kinds] of this.#watchers) {
       if (kinds.delete(kind) && kinds.size === 0) watcher.onRecovered();
@@ -153,6 +157,14 @@ export class FailureClock {
     clearTimeout(failure.timer);
     this.#failures.delete(work);
     this.#lastingKinds.add(work.kind);
+    this.#abortedSince.delete(work.kind);
+  }
+
+  /** Like {@link end}, but nobody reports the failure, so the next one continues its quiet time. */
+  abort(work: Work): void {
+    const failure = this.#failures.get(work);
+    this.end(work);
+    if (failure) this.#abortedSince.set(work.kind, failure.since);
   }
 
   /** Tells the watchers at once. That holds until work of this kind succeeds. */

@@ -42,6 +42,8 @@ import type { Server } from './server/server.js';
 /** Over HTTP/1.1, browsers open this many connections to a server. Node has no limit. */
 const BROWSER_CONNECTIONS = 6;
 
+const BUILTIN_READS: RequestPlan['method'][] = ['readLatest', 'readSingle'];
+
 /** The caller of a `postOnce` retries it, and so times its failures. */
 const WORK_BY_JOB: Record<JobKind['kind'], WorkKind | undefined> = {
   read: 'download',
@@ -87,8 +89,8 @@ export class Job<Item> {
   #firstIndex = 0;
   #delivery = createDeferred<Item[]>();
   #error: unknown;
-  /** The items of failed uploads that PouchDB would have sent too, until they are written. */
-  readonly #failedUploads = new Set<number>();
+  /** The items of failed requests that PouchDB would have sent too, until they are transferred. */
+  readonly #failedItems = new Set<number>();
   /** The requests in flight that the planner has cut off. */
   readonly #cutOffIds = new Set<number>();
   #latestRequest: Promise<unknown> | undefined;
@@ -100,7 +102,7 @@ export class Job<Item> {
     this.#engine = plannerOf(server.pouch);
     this.#controller = createChildController(signal);
     const workKind = WORK_BY_JOB[settings.kind];
-    this.#work = workKind && { kind: workKind, hasFailedPart: () => this.#failedUploads.size > 0 };
+    this.#work = workKind && { kind: workKind, hasFailedPart: () => this.#failedItems.size > 0 };
     const timing = {
       stallTimeoutMs: server.stallTimeoutMs,
       roundTripMs: server.transport.roundTripMs ?? 0,
@@ -109,6 +111,7 @@ export class Job<Item> {
     const removeTrapListener = onTrap(({ message }) => this.end(new RestartRequiredError(message)));
     onAbort(this.#controller.signal, () => {
       removeTrapListener();
+      if (this.#work && signal.aborted) server.liveness.clock.abort(this.#work);
       this.#stopClock();
       this.#delivery.resolve([]);
       this.#engine.close(this.#id);
@@ -188,11 +191,13 @@ export class Job<Item> {
       },
       failItem: (index) => {
         const { item, error } = this.#entryAt(index);
-        this.#failedUploads.delete(index);
+        this.#failedItems.delete(index);
         onItemFailure?.(item, error);
       },
       deliver: (count) => {
         this.#firstIndex += count;
+        for (const index of this.#failedItems)
+          if (index < this.#firstIndex) this.#failedItems.delete(index);
         this.#delivery.resolve(this.#entries.splice(0, count).map(({ item }) => item));
         // A job for downloads stays open, although nothing is retried any more.
         if (this.#entries.length === 0) this.#stopClock();
@@ -224,7 +229,7 @@ export class Job<Item> {
       server.assertUsable();
       if (this.#work) server.liveness.clock.recordTry(this.#work);
       await send(request);
-      for (const index of plan.items) this.#failedUploads.delete(index);
+      for (const index of plan.items) this.#failedItems.delete(index);
       onProgress();
       return undefined;
     } catch (thrown) {
@@ -247,8 +252,10 @@ export class Job<Item> {
     // A size limit only shows how to divide the work.
     if (!this.#work || hasErrorClass(error, 'tooLarge')) return;
     server.liveness.clock.recordFailure(this.#work, error);
-    if (method === 'write' && items.length <= BUILTIN_BATCH_SIZE)
-      for (const index of items) this.#failedUploads.add(index);
+    // A download that breaks may have delivered some of its items.
+    const isRefusedRead = BUILTIN_READS.includes(method) && hasErrorClass(error, 'serverError');
+    if ((method === 'write' || isRefusedRead) && items.length <= BUILTIN_BATCH_SIZE)
+      for (const index of items) this.#failedItems.add(index);
   }
 
   /** The planner's steps are few, and the app's `back_off_function` applies after the last one. */

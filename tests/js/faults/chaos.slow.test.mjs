@@ -23,6 +23,19 @@ for (let seed = 1; seed <= LAST_SEED; seed++) {
   }
 }
 
+const SEEDS_BY_SITUATION = {
+  'a pull restarts while a document fails': 432,
+};
+
+for (const [situation, seed] of Object.entries(SEEDS_BY_SITUATION)) {
+  test(`does no worse than the built-in replicator if ${situation}`, async () => {
+    const { violations } = await simulator.run(generateScenario(seed, 'situation'));
+
+    const args = ['--seed', String(seed), '--kind', 'situation'];
+    assert.ok(violations.length === 0, describeFailure(violations, args));
+  });
+}
+
 test('finds nothing when it compares the built-in replicator with itself', async (t) => {
   const control = new Simulator({ control: true });
   t.after(() => control.close());

@@ -191,6 +191,24 @@ test('reports a failing document while those before it are uploaded', TIMEOUT, a
   push.cancel();
 });
 
+test('reports a failing document while the others are downloaded', TIMEOUT, async (t) => {
+  const { couch, db, url, database } = await setupSynced(t, withWasm);
+  database.bulkDocs([...makeDocs(20, 300), { _id: 'refused' }]);
+  const isRefused = ({ url, bodyJSON }) =>
+    url.includes('refused') || bodyJSON?.docs?.some(({ id }) => id === 'refused');
+  const action = faults.status(500);
+  const refusal = couch.faults.add({ when: isRefused, times: Infinity, action });
+  const isOther = (request) => request.url.includes('_bulk_get') && !isRefused(request);
+  couch.faults.add({ when: isOther, times: Infinity, action: faults.delay(1_500) });
+  const pull = db.replicate.from(url, LIVE);
+  t.after(() => pull.cancel());
+
+  await waitFor(t, () => refusal.hits > 0);
+  await sleep(MAX_DELAY_MS);
+
+  assert.equal(pull.fastSync.status.error?.status, 500);
+});
+
 test('counts the five seconds from a failure of `GET /`', TIMEOUT, async (t) => {
   const { couch, url } = await setupServer(t, { docs: 1 });
   const when = (request) => request.url !== '/db/';
