@@ -269,6 +269,10 @@ export class Oracle {
     return this.#server.hasOtherFaultsSince(time);
   }
 
+  waitForHeldCheckpoints() {
+    return this.#server.waitForHeldCheckpoints();
+  }
+
   /**
    * Returns whether the gateway is expected to end a replication with 401 or 403.
    *

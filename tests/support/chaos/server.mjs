@@ -71,6 +71,8 @@ export class Server {
   #requests = new EventEmitter();
   /** Emits each `Refusal` and its origin under the name of its user. */
   #refusals = new EventEmitter();
+  /** @type {Promise<unknown> | undefined} */
+  #heldCheckpoint;
   #otherFaultsEndAt = 0;
   #staleNodeEndsAt = 0;
   #crashCount = 0;
@@ -427,12 +429,21 @@ export class Server {
    */
   holdRequests({ endpoint = '', durationMs }) {
     const end = sleep(durationMs);
+    const before = ({ path }) => {
+      if (path.includes('_local')) this.#heldCheckpoint = end;
+      return end;
+    };
     const { remove } = this.#couch.faults.add({
       when: ({ path }) => path.includes(endpoint),
       times: Infinity,
-      action: { name: 'hold', before: () => end },
+      action: { name: 'hold', before },
     });
     end.then(remove);
+  }
+
+  /** Resolves when the requests for checkpoints that are held now are released. */
+  async waitForHeldCheckpoints() {
+    await this.#heldCheckpoint;
   }
 
   /**

@@ -385,7 +385,12 @@ export class Session {
     this.#isCancelled = true;
     this.#replication.cancel();
     if (this.#app.plugin && !this.#app.isKilled) {
-      const hasEnded = await eventually(() => this.#hasEnded, CANCEL_TIMEOUT_MS);
+      let hasEnded = await eventually(() => this.#hasEnded, CANCEL_TIMEOUT_MS);
+      if (!hasEnded) {
+        // PouchDB also waits for a checkpoint that is being written (`completeReplication`).
+        await this.#oracle.waitForHeldCheckpoints();
+        hasEnded = await eventually(() => this.#hasEnded, CANCEL_TIMEOUT_MS);
+      }
       if (!hasEnded) this.#oracle.report({ kind: 'cancel-ignored', detail: this.#step.direction });
     }
     if (this.#step.options.since) await this.#oracle.recordSkipped(this.#scope);
