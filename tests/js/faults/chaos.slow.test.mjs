@@ -26,6 +26,7 @@ for (let seed = 1; seed <= LAST_SEED; seed++) {
 const SEEDS_BY_SITUATION = {
   'a pull restarts while a document fails': 432,
   '`cancel()` meets a checkpoint that is held': 261,
+  'the feed fails after less than a batch': 313,
 };
 
 for (const [situation, seed] of Object.entries(SEEDS_BY_SITUATION)) {

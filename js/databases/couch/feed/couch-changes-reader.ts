@@ -62,9 +62,11 @@ export class CouchChangesReader implements ChangesReader {
   async next(): Promise<FeedPage> {
     while (true) {
       throwIfAborted(this.#options.signal);
+      // After a failure, no further row can complete a batch.
+      const maxAwaitedRows = this.#failure ? 1 : this.#receiver.fittingRows;
       const page = this.#awaitsPending
         ? undefined
-        : this.#buffer.takePage(this.#receiver.fittingRows, this.#isReading);
+        : this.#buffer.takePage(maxAwaitedRows, this.#isReading);
       if (page) return page;
       if (this.#failure) throw this.#failure.error;
       // The read continues in the background, so that its first rows can be returned early.
