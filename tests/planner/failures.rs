@@ -276,3 +276,17 @@ fn does_not_deliver_the_item_whose_error_has_ended_the_job() {
     assert_eq!(harness.poll_delivery(1, true), None);
     assert_eq!(harness.fatal_item, Some(0));
 }
+
+#[test]
+fn slows_down_soon_if_the_server_fails_every_diff() {
+    let mut harness = Harness::new(JobConfig::new(Kind::Diff), 100);
+    let fault_end = harness.now + Duration::from_secs(3);
+    let mut failure_count = 0;
+    while harness.now < fault_end {
+        for request in harness.wait_for_requests() {
+            harness.fail(&request, ServerError);
+            failure_count += 1;
+        }
+    }
+    assert!(failure_count <= 6, "{failure_count} requests");
+}

@@ -17,6 +17,9 @@ use crate::time::Timestamp;
 /// Isolating one item takes up to this many failed uploads in a row. Further ones are delayed.
 const MAX_UNDELAYED_FAILURES: u32 = 10;
 
+/// The same for diffs. They only hold IDs, so a single item is rarely the cause.
+const MAX_UNDELAYED_DIFF_FAILURES: u32 = 2;
+
 /// That delay. It bounds the requests to a server that refuses every item.
 const FAILING_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -188,7 +191,13 @@ impl Recovery {
             congestion.on_failure(now);
         }
         let is_upload = !request.method().is_download();
-        if is_upload && congestion.consecutive_failures() > MAX_UNDELAYED_FAILURES {
+        let max_undelayed = match (request.method(), failure.class) {
+            (Method::Diff, ErrorClass::ServerError | ErrorClass::GatewayError) => {
+                MAX_UNDELAYED_DIFF_FAILURES
+            }
+            _ => MAX_UNDELAYED_FAILURES,
+        };
+        if is_upload && congestion.consecutive_failures() > max_undelayed {
             self.delay_until(request.sent_at() + FAILING_REQUEST_INTERVAL);
         }
         if let Some(cause) = throttle_cause(failure) {
