@@ -10,7 +10,7 @@ import {
   WithheldEventsError,
 } from '../core/errors.js';
 import { isLocal, isPlainRemote } from '../databases/open.js';
-import { backoffOf } from '../http/backoff.js';
+import { backoffOf, MIN_WORK_DELAY_MS } from '../http/backoff.js';
 import {
   isFetchFailure,
   isNetworkError,
@@ -272,7 +272,13 @@ export class Replicator {
     if (this.#startup?.isWritingEarlyCheckpoint) this.#lastBackoffMs = 0;
     this.#lastBackoffMs = backoffOf(options, log)(this.#lastBackoffMs);
     const requestedMs = Math.min(retryAfterOf(error) ?? 0, MAX_RETRY_DELAY_MS);
-    const delayMs = Math.max(this.#lastBackoffMs, requestedMs);
+    // A document that keeps failing is retried no sooner than in a live replication.
+    const isDocumentError = error === this.#direction.stages.waiting.firstError;
+    const delayMs = Math.max(
+      this.#lastBackoffMs,
+      requestedMs,
+      isDocumentError ? MIN_WORK_DELAY_MS : 0,
+    );
     log.debug(`Starting the next attempt in ${delayMs} ms`);
     await this.#retryRequested.wait(this.#controller.signal, delayMs);
     for (const remote of [source, target].filter(isPlainRemote)) remote.forgetId();
