@@ -105,7 +105,14 @@ export class RemotePouchDatabase extends PouchDatabase {
     return this.#liveness;
   }
 
-  override async call<T>(operation: () => PromiseLike<T>): Promise<T> {
+  override call<T>(operation: () => PromiseLike<T>): Promise<T> {
+    return this.#request(operation, { isUpload: false });
+  }
+
+  async #request<T>(
+    operation: () => PromiseLike<T>,
+    { isUpload }: { isUpload: boolean },
+  ): Promise<T> {
     this.#pendingCallCount += 1;
     try {
       const result = await operation();
@@ -114,6 +121,8 @@ export class RemotePouchDatabase extends PouchDatabase {
       return result;
     } catch (error) {
       this.#recordFailure(error);
+      // A browser hides a 413 without CORS headers, so only the next request shows an outage.
+      if (!isUpload) this.#liveness.recordError(error);
       throw error;
     } finally {
       if (performance.now() < this.#throttledUntil) await sleep(THROTTLED_DELAY_MS);
@@ -223,9 +232,9 @@ export class RemotePouchDatabase extends PouchDatabase {
   }
 
   #post(adapter: PouchInstance, docs: NewDoc[], newEdits: false | undefined): Promise<unknown> {
-    return this.call(() =>
-      fromCallback((callback) => adapter._bulkDocs({ docs }, { new_edits: newEdits }, callback)),
-    );
+    const post = () =>
+      fromCallback((callback) => adapter._bulkDocs({ docs }, { new_edits: newEdits }, callback));
+    return this.#request(post, { isUpload: true });
   }
 
   /** Whether PouchDB may have taken parts of the password for the host or the path. */
@@ -238,7 +247,6 @@ export class RemotePouchDatabase extends PouchDatabase {
     markAsNetworkError(error);
     if (isThrottled(error)) this.slowDown();
     if (mayBeOutage(error) || isThrottled(error)) this.#liveness.recordInterruption();
-    this.#liveness.recordError(error);
     const mayShowPassword = this.#mayBeMisparsed && messageOf(error).includes('://');
     if (mayShowPassword && isRecord(error)) hideMisparsedUrl(error, redactedUrl(this.pouch));
   }
@@ -255,7 +263,10 @@ export class RemotePouchDatabase extends PouchDatabase {
     // Without `_bulk_get`, PouchDB calls `get`, and returns its error, which has a `docId`, as a row.
     const errors = results.flatMap(({ docs }) => docs.map(({ error }): unknown => error));
     const requestErrors = errors.filter((error) => getProperty(error, 'docId'));
-    for (const error of requestErrors) this.#recordFailure(error);
+    for (const error of requestErrors) {
+      this.#recordFailure(error);
+      this.#liveness.recordError(error);
+    }
     // As in PouchDB, the documents that have arrived are written.
     if (requestErrors.length < results.length) return;
     throwIfSet(requestErrors.find(concernsAllRequests));
