@@ -8,7 +8,7 @@ const STALL_TIMEOUT_MS = 20_000;
 /** The status counts the pending uploads when a push starts, is under way, and has caught up. */
 const STATUS_COUNTS = 3;
 /** `RESTORE_SAMPLE_ROWS` in js/pending/remote-state.ts. */
-const RESTORE_SAMPLE_ROWS = 50;
+const RESTORE_SAMPLE_ROWS = 100;
 
 /**
  * @typedef {object} Case

@@ -13,12 +13,12 @@ const COST_FACTOR = 1.5;
 
 /** A cost may be `COST_FACTOR` times that of the built-in replicator, and this margin on top. */
 const COSTS = [
-  { kind: 'more-requests', measure: 'requests', margin: 20 },
-  { kind: 'more-failed-requests', measure: 'failedRequests', margin: 20 },
+  { kind: 'more-requests', measure: 'requests', margin: 20, isPerCall: true },
+  { kind: 'more-failed-requests', measure: 'failedRequests', margin: 20, isPerCall: true },
   { kind: 'uploads-more', measure: 'uploadedBytes', margin: 50_000 },
   { kind: 'downloads-more', measure: 'downloadedBytes', margin: 50_000 },
   { kind: 'searches-more', measure: 'searchedChanges', margin: 1000 },
-  { kind: 'more-local-operations', measure: 'localOperations', margin: 2000 },
+  { kind: 'more-local-operations', measure: 'localOperations', margin: 2000, isPerCall: true },
 ];
 
 /**
@@ -134,10 +134,12 @@ function getTimeLimits(plugin, builtin, scenario) {
  */
 function getCostLimits(plugin, builtin, scenario) {
   if (plugin.faultMs !== undefined && hasEscapedFault(builtin, scenario)) return [];
-  return COSTS.map(({ kind, measure, margin }) => ({
+  // The app repeats a one-shot call while work is left, so whoever ends sooner is called more often.
+  const callRatio = Math.max(1, plugin.calls / builtin.calls);
+  return COSTS.map(({ kind, measure, margin, isPerCall }) => ({
     kind,
     measure,
-    limit: builtin[measure] * COST_FACTOR + margin,
+    limit: builtin[measure] * (isPerCall ? callRatio : 1) * COST_FACTOR + margin,
   }));
 }
 
