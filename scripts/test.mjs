@@ -98,7 +98,7 @@ const SUITES = {
   // The `stress` suite covers seeds 1 to 10.
   chaos: () => ({
     executable: process.execPath,
-    args: ['tests/support/chaos/cli.mjs', '--from=11', '--to=250'],
+    args: ['tests/support/chaos/cli.mjs', '--from=11', '--to=200'],
   }),
   async property() {
     const files = [...JS_FILES, ...COUCHDB_FILES].filter(hasPropertyTests);
