@@ -243,7 +243,7 @@ export class Pipeline {
       startsSmall: context.target.isRemote && !isDiffOnly,
       maxQueryRows: builtinReadSize(context.options.batch_size),
       filter: this.#filter,
-      beforeLivePage: context.source.isRemote ? undefined : () => this.#letEditsAccumulate(),
+      beforeLivePage: () => this.#letEditsAccumulate(),
       onLateRow: (row) => this.#queueLateRow(row),
       stats: context.stats,
       log: context.log,
