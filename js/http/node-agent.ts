@@ -1,14 +1,15 @@
 // Keep-alive connections in Node. Without an agent, PouchDB's `fetch` opens one for each request.
 import type { Agent, AgentOptions, ClientRequest } from 'node:http';
-import type { Readable } from 'node:stream';
+import type { Duplex, Readable } from 'node:stream';
 import { getNodeModule } from '../platform/environment.js';
 import { getProperty } from '../util/guards.js';
 import { isConnectingAgent, SpareConnections } from './spare-connections.js';
 
-/** An agent with the members that Node does not document. */
+/** An agent with the members that Node does not document, or that are replaced here. */
 interface NodeAgent extends Agent {
   options?: AgentOptions;
   addRequest?: (request: ClientRequest, ...rest: unknown[]) => unknown;
+  reuseSocket: (socket: Duplex, request: ClientRequest) => void;
 }
 
 /** The `http` or `https` module. */
@@ -68,6 +69,7 @@ function getKeepAliveAgent({ globalAgent, Agent }: HttpModule): NodeAgent {
     // Node reads the proxy settings (NODE_USE_ENV_PROXY) from the constructor's options.
     agent = new Agent(options);
     propagateResponseErrors(agent);
+    preventImplicitRetries(agent);
     const prototype = Reflect.getPrototypeOf(agent);
     if (isConnectingAgent(agent) && isConnectingAgent(prototype))
       sparesByAgent.set(agent, new SpareConnections(agent, prototype));
@@ -78,6 +80,19 @@ function getKeepAliveAgent({ globalAgent, Agent }: HttpModule): NodeAgent {
   agent.maxTotalSockets = globalAgent.maxTotalSockets;
   if (agent.options) Object.assign(agent.options, options);
   return agent;
+}
+
+/**
+ * Unlike Node, Deno sends a request again if its reused connection closes before the response, even
+ * if it was aborted (denoland/deno#36786). An upload would be repeated after `cancel()`, and a long
+ * poll would keep the process alive.
+ */
+function preventImplicitRetries(agent: NodeAgent): void {
+  const { reuseSocket } = agent;
+  agent.reuseSocket = (socket, request) => {
+    reuseSocket.call(agent, socket, request);
+    request.reusedSocket = false;
+  };
 }
 
 /**

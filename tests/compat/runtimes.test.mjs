@@ -1,8 +1,11 @@
 // Tests replication in JavaScript runtimes other than the one that runs the test suite.
 
+import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { installCondaPackage } from '../../scripts/lib/conda.mjs';
+import { server } from '../couchdb/support/server.mjs';
+import { startFaultProxy } from '../support/fault-proxy.mjs';
 import {
   assertRoundTrip,
   createProcessClient,
@@ -62,3 +65,25 @@ for (const { executable, args, builds = ['node'], version, installDir, skip } of
     }
   }
 }
+
+const deno = installations.find(({ executable }) => executable === 'deno');
+
+// Deno sends a request again if it is aborted on a reused connection before its response starts.
+test('exits in deno after aborting an unanswered long poll', { skip: deno.skip }, async (t) => {
+  let longPollCount = 0;
+  const proxy = await startFaultProxy(server.url, {
+    responseFault({ path }) {
+      if (!path.includes('feed=longpoll')) return undefined;
+      longPollCount += 1;
+      // The first one delivers the live edit.
+      return { isStalled: longPollCount > 1 };
+    },
+  });
+  t.after(() => proxy.stop());
+  const client = createProcessClient(join(deno.installDir, 'bin', 'deno'), { args: deno.args });
+  const serverUrl = proxy.url.replace(/\/$/, '');
+
+  await assertRoundTrip(t, { client, useWasm: true, serverUrl, docs: SMALL_DOCS.slice(0, 1) });
+
+  assert.equal(longPollCount, 2);
+});

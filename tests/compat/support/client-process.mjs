@@ -1,5 +1,6 @@
 // The entry point of a client process. It reads job.json from the working directory, runs the round
 // trip in client.mjs, and writes the result to result.json. Its argument names PouchDB's build.
+// It prints each step, so the `stdout` in the error of a timeout shows where it has stopped.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -18,5 +19,6 @@ function loadBrowserBuild() {
 
 const PouchDB = process.argv[2] === 'browser' ? loadBrowserBuild() : require('pouchdb');
 const job = JSON.parse(readFileSync('job.json', 'utf8'));
-const result = await runRoundTrip(PouchDB, fastSync, job);
+const result = await runRoundTrip(PouchDB, fastSync, job, console.log);
 writeFileSync('result.json', JSON.stringify(result));
+console.log('exiting, with the result written');

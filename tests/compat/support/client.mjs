@@ -23,21 +23,27 @@
  * @param {any} PouchDB - The PouchDB constructor, without the plugin.
  * @param {typeof import('../../../dist/index.js').default} fastSync
  * @param {Job} job
+ * @param {(step: string) => void} [onStep] - Is called at the start of each step.
  * @returns {Promise<RoundTripResult>}
  */
-export async function runRoundTrip(PouchDB, fastSync, { url, docs, useWasm }) {
+export async function runRoundTrip(PouchDB, fastSync, { url, docs, useWasm }, onStep) {
   const invalidWasm = new Uint8Array(8);
   PouchDB.plugin(useWasm ? fastSync : fastSync.with({ wasm: invalidWasm }));
   const sender = new PouchDB('sender');
   const receiver = new PouchDB('receiver');
   const revisions = docs.map(({ _id, _rev }) => ({ id: _id, rev: _rev }));
 
+  onStep?.('storing the documents');
   await sender.bulkDocs(docs, { new_edits: false });
+  onStep?.('pushing');
   await sender.replicate.to(url);
+  onStep?.('pulling');
   const pull = receiver.replicate.from(url);
   await pull;
+  onStep?.('reading the documents');
   const { results } = await receiver.bulkGet({ docs: revisions, revs: true, attachments: true });
 
+  onStep?.('starting the live replications');
   const livePull = sender.replicate.from(url, { live: true });
   const livePush = receiver.replicate.to(url, { live: true });
   const ended = Promise.all([livePull, livePush]);
@@ -45,8 +51,10 @@ export async function runRoundTrip(PouchDB, fastSync, { url, docs, useWasm }) {
   const waitForPullEvent = (name) =>
     Promise.race([ended, new Promise((resolve) => livePull.once(name, resolve))]);
   await waitForPullEvent('paused');
+  onStep?.('replicating a live edit');
   await Promise.all([waitForPullEvent('change'), receiver.put({ _id: 'live-edit' })]);
   await sender.get('live-edit');
+  onStep?.('cancelling');
   livePull.cancel();
   livePush.cancel();
   await ended;
