@@ -7,16 +7,11 @@ import { createAbortController, onAbort, whenSettled } from '../util/async.js';
 import { CutoffError, streamText } from './body.js';
 import { BufferedResponse } from './buffered-response.js';
 import { Deadline } from './deadline.js';
-import { withFirstContact } from './first-contact.js';
 import type { Liveness } from './liveness.js';
 import { LockoutGuard } from './lockout-guard.js';
 import { withSlotRevocation } from './longpoll-slots.js';
 import { withLiveness, withLockoutGuard, withTokenRenewal } from './middleware.js';
-import {
-  canCheckConnections,
-  markConnectionsStale,
-  withConnectionCheck,
-} from './stale-connections.js';
+import { canCheckConnections, withConnectionCheck, withFirstContact } from './repeated-gets.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
 import {
   type AdapterInit,
@@ -36,7 +31,6 @@ export interface HttpClientOptions {
   databaseUrl: string;
   transport: Transport;
   stats: StatsCollector;
-  stallTimeoutMs: number;
   /** Its probes pass through this client. */
   liveness: Liveness;
   /** Is called for each 2xx response. */
@@ -59,20 +53,21 @@ export class HttpClient {
   #latestUpload = Promise.resolve();
 
   constructor(options: HttpClientOptions) {
-    const { databaseUrl, transport, stallTimeoutMs } = options;
+    const { databaseUrl, transport, liveness } = options;
+    const { stallTimeoutMs } = liveness;
     this.stallTimeoutMs = stallTimeoutMs;
-    this.liveness = options.liveness;
+    this.liveness = liveness;
     this.#options = options;
     this.#lockoutGuard = new LockoutGuard(stallTimeoutMs);
 
     // A request passes these steps from the last to the first.
     let send: Send = (url, init) => this.#transmit(url, init);
     send = withSlotRevocation(send, stallTimeoutMs);
-    if (transport.usesGlobalFetch) send = withConnectionCheck(send);
-    send = withLiveness(send, this.liveness);
-    send = withLockoutGuard(send, this.#lockoutGuard, databaseUrl);
+    if (transport.usesGlobalFetch) send = withConnectionCheck(send, liveness);
+    send = withLiveness(send, liveness);
+    send = withLockoutGuard(send, this.#lockoutGuard, liveness, databaseUrl);
     if (transport.usesAppFetch) send = withTokenRenewal(send, this.#lockoutGuard);
-    send = withFirstContact(send, { databaseUrl, stallTimeoutMs, liveness: this.liveness });
+    send = withFirstContact(send, liveness);
     this.#sendThroughSteps = send;
   }
 
@@ -145,6 +140,7 @@ export class HttpClient {
 
   /** Aborts all requests after a network change, because their connections are probably dead. */
   resetConnections(): void {
+    this.liveness.markConnectionsStale();
     if (this.signal.aborted) return;
     this.#requestController.abort();
     this.#checkpointController.abort();
@@ -172,7 +168,7 @@ export class HttpClient {
     }
     const { signal } = deadline;
     onAbort(signal, () => {
-      if (deadline.hasTimedOut) markConnectionsStale(url);
+      if (deadline.hasTimedOut) this.liveness.markConnectionsStale();
     });
     const context = contextOf(url, init);
     return this.#sendThroughSteps(url, { ...init, settings, signal, deadline, context });

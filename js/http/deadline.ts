@@ -197,9 +197,9 @@ export class Deadline {
   }
 }
 
-/** Whether an open request to the origin of `url` has got headers or attachments since `time`. */
-export function hasQueueMovedSince(url: string, time: number): boolean {
-  return listOpenRequests(originOf(url)).some(({ movedAt }) => movedAt > time);
+/** Whether an open request to `origin` has got headers or attachments since `time`. */
+export function hasQueueMovedSince(origin: string, time: number): boolean {
+  return listOpenRequests(origin).some(({ movedAt }) => movedAt > time);
 }
 
 function listOpenRequests(origin: string): QueueEntry[] {

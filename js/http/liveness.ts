@@ -1,12 +1,17 @@
-// Whether the server of one database is alive, on either route. Every request reports its outcome
-// here. If the outcomes leave it open, a probe asks.
-import { type RequestContext, requestError } from '../core/errors.js';
+// Whether the server of one database is alive, on either route: whether it responds, may still be
+// starting, or has dead connections. Every request reports its outcome here. If the outcomes leave
+// it open, a probe asks.
+import { requestError } from '../core/errors.js';
 import type { Log } from '../core/log.js';
-import { resolveWithin, sleep } from '../util/async.js';
+import { DEFAULT_STALL_TIMEOUT_MS } from '../core/options.js';
+import { isNodeBuild } from '../platform/environment.js';
+import { resolveWithin, sleep, whenSettled } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
+import { originOf } from '../util/url.js';
 import { hasQueueMovedSince } from './deadline.js';
 import { responseStatusOf } from './error-classes.js';
 import { FailureClock } from './failure-clock.js';
+import { closeIdleConnections } from './node-agent.js';
 
 /** The server is probed once it has been silent for this share of the `stallTimeout` option. */
 const SILENCE_SHARE = 0.8;
@@ -17,6 +22,15 @@ const PROBE_SHARE = 0.15;
 /** How long the report of a lasting failure waits to learn whether the server can be reached. */
 const MAX_REPORT_DELAY_MS = 900;
 
+/**
+ * How long a server may take to start, as a multiple of the `stallTimeout` option. By default that
+ * is five minutes, after which Chromium gives up on PouchDB's request.
+ */
+const MAX_START_FACTOR = 15;
+
+/** For each origin whose connections may be dead, the check of them that is running, if one is. */
+const staleOrigins = new Map<string, Promise<void> | undefined>();
+
 /** `Health` in src/error.rs documents the values. */
 export type Health = 'responding' | 'refusing' | 'down';
 
@@ -24,16 +38,20 @@ export interface LivenessOptions {
   databaseUrl: string;
   /** Sends one small request, and throws if the server is down. The plain route has none. */
   sendProbe?: () => Promise<Health>;
+  stallTimeoutMs?: number;
   log: Log;
 }
 
 /** Times are values of `performance.now()`. */
 export class Liveness {
   readonly clock = new FailureClock(() => this.#checkReachability());
+  readonly origin: string;
+  readonly stallTimeoutMs: number;
   readonly #options: LivenessOptions;
-  readonly #context: RequestContext;
   #isReachable = true;
   #lastDataAt = -Infinity;
+  #firstRequestAt: number | undefined;
+  /** A gateway may serve other paths while the database's server is still starting. */
   #hasDatabaseResponded = false;
   #failureCount = 0;
   /** Shared by requests that fail at the same time. */
@@ -41,7 +59,8 @@ export class Liveness {
 
   constructor(options: LivenessOptions) {
     this.#options = options;
-    this.#context = { operation: 'Waiting for the server', url: options.databaseUrl };
+    this.origin = originOf(options.databaseUrl);
+    this.stallTimeoutMs = options.stallTimeoutMs ?? DEFAULT_STALL_TIMEOUT_MS;
   }
 
   /** Whether the latest request has got a response, with any status. */
@@ -49,9 +68,24 @@ export class Liveness {
     return this.#isReachable;
   }
 
-  /** A gateway may serve other paths while the database's server is still starting. */
-  get hasDatabaseResponded(): boolean {
-    return this.#hasDatabaseResponded;
+  get maxStartMs(): number {
+    return this.stallTimeoutMs * MAX_START_FACTOR;
+  }
+
+  /** Whether a host may be holding the requests while it starts the server. */
+  get mayBeStarting(): boolean {
+    const elapsedMs = performance.now() - (this.#firstRequestAt ?? Infinity);
+    return !this.#hasDatabaseResponded && elapsedMs < this.maxStartMs;
+  }
+
+  /** Whether a check of the connections is needed, and none is running. */
+  get hasStaleConnections(): boolean {
+    return staleOrigins.has(this.origin) && !this.connectionCheck;
+  }
+
+  /** The check that is running for any database of the origin. It never rejects. */
+  get connectionCheck(): Promise<void> | undefined {
+    return staleOrigins.get(this.origin);
   }
 
   /** Grows whenever the server may have been down. One request may count more than once. */
@@ -62,6 +96,10 @@ export class Liveness {
   /** Whether the server itself has responded. A 5xx status may come from a proxy. */
   hasRespondedSince(time: number): boolean {
     return this.#lastDataAt > time;
+  }
+
+  recordRequest(): void {
+    this.#firstRequestAt ??= performance.now();
   }
 
   /** Call this when the headers or a part of the body of a response have arrived. */
@@ -95,11 +133,30 @@ export class Liveness {
     this.#failureCount += 1;
   }
 
+  /**
+   * Call this if a keep-alive connection may have died without being closed, as after a network
+   * change. The others probably have too, and each would make a request wait for its full timeout.
+   */
+  markConnectionsStale(): void {
+    if (isNodeBuild()) closeIdleConnections(this.origin);
+    else if (!this.connectionCheck) staleOrigins.set(this.origin, undefined);
+  }
+
+  /** @param signal - If it aborts the check, the connections stay stale. */
+  recordConnectionCheck(check: Promise<unknown>, signal: AbortSignal): void {
+    const ended = whenSettled(check).then(() => {
+      if (signal.aborted) staleOrigins.set(this.origin, undefined);
+      else staleOrigins.delete(this.origin);
+    });
+    staleOrigins.set(this.origin, ended);
+  }
+
   /** Tells the app that the server does not respond. That holds until data arrives. */
   reportSilence(): void {
+    const context = { operation: 'Waiting for the server', url: this.#options.databaseUrl };
     const details = { code: 'fast_sync_stalled' } as const;
     this.recordNoResponse();
-    this.clock.report('response', requestError(this.#context, 'it does not respond', details));
+    this.clock.report('response', requestError(context, 'it does not respond', details));
   }
 
   /** Sends one small request, which concurrent callers share. Never rejects. */
@@ -119,7 +176,8 @@ export class Liveness {
    * Probes the server whenever it is silent, until `signal` aborts. A download may have minutes
    * until its own timeout. Silence is only reported, because the probe may be queued behind it.
    */
-  async watchForSilence(stallTimeoutMs: number, signal: AbortSignal): Promise<void> {
+  async watchForSilence(signal: AbortSignal): Promise<void> {
+    const { origin, stallTimeoutMs } = this;
     let checkedAt = performance.now();
     while (!signal.aborted) {
       const silentSince = Math.max(checkedAt, this.#lastDataAt);
@@ -130,10 +188,9 @@ export class Liveness {
       }
       checkedAt = performance.now();
       // The download may be queued behind the attachments of another replication.
-      if (hasQueueMovedSince(this.#context.url, silentSince)) continue;
+      if (hasQueueMovedSince(origin, silentSince)) continue;
       const health = await resolveWithin(this.probe(), stallTimeoutMs * PROBE_SHARE, signal);
-      const hasMoved =
-        this.hasRespondedSince(checkedAt) || hasQueueMovedSince(this.#context.url, checkedAt);
+      const hasMoved = this.hasRespondedSince(checkedAt) || hasQueueMovedSince(origin, checkedAt);
       const isSilent = health === undefined || !this.#isReachable;
       if (isSilent && !hasMoved && !signal.aborted) this.reportSilence();
     }

@@ -2,8 +2,7 @@
 // failed logins, and every request with a wrong password counts as one. So requests with a password
 // are sent one at a time until it has been accepted, and none is sent after it has been rejected.
 import { startTimeout } from '../platform/timers.js';
-import { onAbort } from '../util/async.js';
-import { Limiter } from '../util/limiter.js';
+import { Notifier, onAbort, throwIfAborted } from '../util/async.js';
 
 /**
  * Limit on the requests that may still get a 401, one below CouchDB's lockout threshold. A password
@@ -38,7 +37,9 @@ export class LockoutGuard {
   #hasSentPassword = false;
   #isAccepted = false;
   #wrongPasswordError: Error | undefined;
-  readonly #limiter = new Limiter(() => (this.#isLoggingIn ? 1 : MAX_UNCONFIRMED_REQUESTS));
+  /** The requests that have a slot, and then those that wait for one. */
+  #queue: object[] = [];
+  readonly #changed = new Notifier();
 
   constructor(stallTimeoutMs: number) {
     this.#stallTimeoutMs = stallTimeoutMs;
@@ -67,16 +68,26 @@ export class LockoutGuard {
    * @throws if `signal` aborts.
    */
   async acquire(signal: AbortSignal): Promise<Slot> {
-    const releaseCapacity = await this.#limiter.acquire(signal);
+    const request = {};
+    this.#queue.push(request);
+    const hasSlot = () =>
+      this.#queue.indexOf(request) < (this.#isLoggingIn ? 1 : MAX_UNCONFIRMED_REQUESTS);
+    const leaveQueue = () => {
+      this.#queue = this.#queue.filter((other) => other !== request);
+      this.#changed.notifyAll();
+    };
+    while (!hasSlot() && !signal.aborted) await this.#changed.wait(signal);
+
     let removeAbortListener = () => {};
     const release = () => {
       clearTimeout(timer);
       removeAbortListener();
       // Deferred, so that requests that are aborted together do not make room for each other.
-      void Promise.resolve().then(releaseCapacity);
+      void Promise.resolve().then(leaveQueue);
     };
     const timer = startTimeout(release, this.#maxSlotTimeMs);
     removeAbortListener = onAbort(signal, release);
+    throwIfAborted(signal);
     return { hold: () => clearTimeout(timer), release };
   }
 
@@ -89,7 +100,7 @@ export class LockoutGuard {
   recordHeaders(headers: Headers): void {
     this.#hasSentRequest = true;
     this.#hasSentPassword ||= usesBasicAuth(headers);
-    this.#limiter.startQueuedTasks();
+    this.#changed.notifyAll();
   }
 
   /** Records the status of a response from the database. */

@@ -4,7 +4,6 @@ import { readText, responseError } from './body.js';
 import { BufferedResponse } from './buffered-response.js';
 import type { Liveness } from './liveness.js';
 import type { LockoutGuard } from './lockout-guard.js';
-import { runningConnectionCheck } from './stale-connections.js';
 import { createHeadersLike, type Send } from './types.js';
 
 /**
@@ -22,7 +21,12 @@ export function withTokenRenewal(send: Send, guard: LockoutGuard): Send {
 }
 
 /** Sends a request once the guard allows it, and tells the guard about its credentials. */
-export function withLockoutGuard(send: Send, guard: LockoutGuard, databaseUrl: string): Send {
+export function withLockoutGuard(
+  send: Send,
+  guard: LockoutGuard,
+  liveness: Liveness,
+  databaseUrl: string,
+): Send {
   const sendAndRecord: Send = async (url, init) => {
     guard.assertNotRejected();
     // The app's `fetch` may append to the headers, so each try gets a copy.
@@ -47,9 +51,7 @@ export function withLockoutGuard(send: Send, guard: LockoutGuard, databaseUrl: s
     try {
       // Nothing may be awaited between this loop and sending. Another request could start a check
       // in the meantime, and this one would then be sent over a connection that may be dead.
-      for (let check = runningConnectionCheck(url); check; check = runningConnectionCheck(url)) {
-        await deadline.suspendDuring(check);
-      }
+      while (liveness.connectionCheck) await deadline.suspendDuring(liveness.connectionCheck);
       const response = await sendAndRecord(url, init);
       // A gateway may serve the root to everyone, or to no one.
       const isFromDatabase = url.startsWith(databaseUrl);

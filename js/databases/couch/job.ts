@@ -155,8 +155,7 @@ export class Job<Item> {
     this.#delivery = createDeferred();
     this.#engine.awaitDelivery(this.#id, maxCount, waitForAll);
     const waiting = createChildController(this.#controller.signal);
-    if (this.#work?.kind === 'download')
-      void server.liveness.watchForSilence(server.stallTimeoutMs, waiting.signal);
+    if (this.#work?.kind === 'download') void server.liveness.watchForSilence(waiting.signal);
     const items = await this.#delivery.promise;
     waiting.abort();
     this.#throwIfEnded();

@@ -101,12 +101,12 @@ test('another replication waits for attachments, and reports no outage', async (
   const { remote, other } = await setup(t);
   const onOutage = t.mock.fn();
   const watching = new AbortController();
-  const { liveness, stallTimeoutMs } = other.server;
+  const { liveness } = other.server;
   const listeners = { onFailing: onOutage, onTrying() {}, onRecovered() {} };
   liveness.clock.watch({ role: 'source', retries: false, ...listeners }, t.signal);
   const { body } = await startDownload(remote);
 
-  void liveness.watchForSilence(stallTimeoutMs, watching.signal);
+  void liveness.watchForSilence(watching.signal);
   assert.deepEqual(await postDiff(other), {});
   watching.abort();
 

@@ -2,7 +2,6 @@
 // uploads of couch-database.ts send their requests through it.
 import { hasStatus, RestartRequiredError } from '../../../core/errors.js';
 import type { Log } from '../../../core/log.js';
-import { DEFAULT_STALL_TIMEOUT_MS } from '../../../core/options.js';
 import type { StatsCollector } from '../../../core/stats.js';
 import { hasTrapped } from '../../../engine/trap-guard.js';
 import { parseJsonResponse, readText } from '../../../http/body.js';
@@ -11,7 +10,6 @@ import { Liveness } from '../../../http/liveness.js';
 import { usesBasicAuth } from '../../../http/lockout-guard.js';
 import { expectParallelRequests } from '../../../http/node-agent.js';
 import type { EarlyResults } from '../../../http/results-parser.js';
-import { markConnectionsStale } from '../../../http/stale-connections.js';
 import { Transport } from '../../../http/transport.js';
 import {
   type AdapterInit,
@@ -104,12 +102,12 @@ export class Server {
       pluginOptions.transparentFetch,
     );
     const sendProbe = () => this.metadata.sendProbe();
-    this.liveness = new Liveness({ databaseUrl: baseUrl, sendProbe, log });
+    const stallTimeoutMs = pluginOptions.stallTimeout;
+    this.liveness = new Liveness({ databaseUrl: baseUrl, sendProbe, stallTimeoutMs, log });
     this.#client = new HttpClient({
       databaseUrl: baseUrl,
       transport: this.#transport,
       stats,
-      stallTimeoutMs: pluginOptions.stallTimeout ?? DEFAULT_STALL_TIMEOUT_MS,
       liveness: this.liveness,
       onSuccess: (url, response) => this.#onSuccess(url, response),
     });
@@ -210,7 +208,6 @@ export class Server {
 
   /** Aborts all requests and forgets their results, because the network has changed. */
   resetConnections(): void {
-    markConnectionsStale(this.baseUrl);
     this.#client.resetConnections();
     this.info.forget();
     this.identity.forget();
