@@ -69,7 +69,8 @@ export async function withRetries<T>(
         firstFailureAt ??= performance.now();
         if (options.hasProgressed?.()) tries = 1;
         const delayMs = retryAfterOf(error) ?? retryDelay(tries);
-        if (signal.aborted || delayMs > MAX_RETRY_DELAY_MS) throw error;
+        // After a 401, any other request would count as another failed login.
+        if (signal.aborted || hasStatus(error, 401) || delayMs > MAX_RETRY_DELAY_MS) throw error;
         const leavesItToBackoff = clock?.isLasting(work) && clock.hasNextAttempt(work);
         const isLast = leavesItToBackoff || tries >= maxTriesFor(error, firstFailureAt, options);
         const hasFallenBack = await options.adapt?.({ error, tries, isLast });

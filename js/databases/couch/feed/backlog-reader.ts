@@ -5,32 +5,16 @@
 // memory limit allows. If such a large page fails, ordinary ones take over.
 import type { ChangesResponse } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
-import type { FeedOptions } from '../../common/changes-reader.js';
-import type { Server } from '../server/server.js';
-import type { ChangeBuffer } from './change-buffer.js';
-import type { FeedClient, FeedRequest } from './feed-client.js';
-import type { FeedRetrier } from './feed-retrier.js';
-import type { PageSizer } from './page-sizer.js';
+import type { FeedClient, FeedParts, FeedRequest } from './feed-client.js';
 import { RepeatedStart } from './repeated-start.js';
-import type { RowReceiver } from './row-receiver.js';
 
 /** A large page may be this many times larger than the target for a page with documents. */
 const LARGE_PAGE_FACTOR = 2;
 
 type PageRequest = Omit<FeedRequest, 'onRows'>;
 
-interface BacklogReaderOptions extends Pick<
-  FeedOptions,
-  'onPosition' | 'targetPageBytes' | 'stats'
-> {
-  source: Server;
+interface BacklogReaderOptions extends FeedParts {
   client: FeedClient;
-  retrier: FeedRetrier;
-  receiver: RowReceiver;
-  buffer: ChangeBuffer;
-  sizer: PageSizer;
-  /** The server applies a filter. */
-  isFiltered: boolean;
   /** Whether this is a feed of CouchDB without a filter and documents. */
   hasCheapRows: Promise<boolean>;
   /** The feed is read from sequence 0, without a filter and bodies. */
@@ -89,7 +73,7 @@ export class BacklogReader {
    * changes that are made in that time.
    */
   async #tryLargePage(page: PageRequest): Promise<void> {
-    const { source, buffer, retrier } = this.#options;
+    const { source, buffer, client } = this.#options;
     const countBefore = buffer.totalCount;
     try {
       const { results, lastSeq, pending } = await this.#fetch(page);
@@ -99,7 +83,7 @@ export class BacklogReader {
       if (isEmpty) buffer.setPendingOnServer(null);
       else if (pending !== null) buffer.setPendingOnServer(pending);
     } catch (error) {
-      retrier.prepareReplacement(error);
+      client.prepareReplacement(error);
       source.capabilities.disable('largePages');
     } finally {
       this.#repeatedStart?.endResponse();
@@ -108,9 +92,9 @@ export class BacklogReader {
 
   /** The rows of a truncated response are kept, and the next try continues after them. */
   #readPageWithRetries(): Promise<void> {
-    const { buffer, retrier } = this.#options;
+    const { buffer, client } = this.#options;
     const countBefore = buffer.totalCount;
-    return retrier.run('page', () => {
+    return client.withRetries('page', () => {
       // A large page would be truncated too.
       if (buffer.totalCount > countBefore) this.#firstPage = undefined;
       return this.#readPage();
@@ -140,10 +124,10 @@ export class BacklogReader {
 
   /** Returns the response, without the rows that were added to the buffer while it arrived. */
   async #fetch(page: PageRequest): Promise<ChangesResponse> {
-    const { client, receiver, stats } = this.#options;
+    const { client, stats } = this.#options;
     const onRows = (rows: RawFeedRow[]) => this.#addRows(rows);
     const startedAt = performance.now();
-    const body = await client.send({ ...receiver.deliveryLimits, ...page, onRows });
+    const body = await client.send({ ...page, onRows });
     stats.recordWait('feed', startedAt);
     return client.parse(body);
   }

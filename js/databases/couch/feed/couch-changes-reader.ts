@@ -8,13 +8,11 @@ import type { Server } from '../server/server.js';
 import { BacklogReader } from './backlog-reader.js';
 import { ChangeBuffer } from './change-buffer.js';
 import { FeedClient } from './feed-client.js';
-import { FeedRetrier } from './feed-retrier.js';
-import { FeedTimeouts } from './feed-timeouts.js';
 import { LiveReader } from './live-reader.js';
 import { PageSizer } from './page-sizer.js';
 import { RowReceiver } from './row-receiver.js';
 
-export interface CouchReaderOptions extends Omit<FeedOptions, 'filter' | 'onLateRow'> {
+export interface CouchReaderOptions extends FeedOptions {
   source: Server;
 }
 
@@ -35,10 +33,6 @@ export class CouchChangesReader implements ChangesReader {
     const { isFiltered } = buildChangesRequest(changesOptions);
     const buffer = new ChangeBuffer(since, batchSize);
     const sizer = new PageSizer(batchSize, isFiltered);
-    const timeouts = new FeedTimeouts(source, changesOptions, isFiltered);
-    const client = new FeedClient(options, timeouts);
-    const pollRequested = new Notifier();
-    const retrier = new FeedRetrier({ ...options, buffer, sizer, timeouts, pollRequested });
     const onAdded = () => this.#updated.notifyAll();
     const receiver = new RowReceiver({ ...options, buffer, sizer, onAdded });
     this.#options = options;
@@ -54,9 +48,11 @@ export class CouchChangesReader implements ChangesReader {
     const listsAllDocs = mayHaveCheapRows && startsAtZero;
     if (listsAllDocs) void this.#estimatePending(hasCheapRows);
 
-    const parts = { ...options, client, retrier, receiver, buffer, sizer };
-    this.#backlogReader = new BacklogReader({ ...parts, isFiltered, hasCheapRows, listsAllDocs });
-    this.#liveReader = new LiveReader({ ...parts, isFiltered, pollRequested });
+    const pollRequested = new Notifier();
+    const parts = { ...options, isFiltered, receiver, buffer, sizer, pollRequested };
+    const client = new FeedClient(parts);
+    this.#backlogReader = new BacklogReader({ ...parts, client, hasCheapRows, listsAllDocs });
+    this.#liveReader = new LiveReader({ ...parts, client });
   }
 
   async next(): Promise<FeedPage> {

@@ -1,10 +1,11 @@
-// Sends one request for a changes feed, and passes on its rows while the response arrives. It does
-// not retry.
-import { badShapeError, type RequestContext } from '../../../core/errors.js';
+// Sends the requests for a changes feed, and passes on their rows while the response arrives. Pages
+// and polls are retried by the rule of http/retry.ts.
+import { badShapeError, hasStatus, type RequestContext } from '../../../core/errors.js';
 import { CutoffError, parseJsonResponse, streamText } from '../../../http/body.js';
 import { Deadline } from '../../../http/deadline.js';
-import { isTimeout, mayBeOutage } from '../../../http/error-classes.js';
+import { isPermanent, isThrottled, isTimeout, mayBeOutage } from '../../../http/error-classes.js';
 import type { EarlyResults } from '../../../http/results-parser.js';
+import { type FailedTry, withRetries } from '../../../http/retry.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
 import {
   buildChangesPath,
@@ -17,17 +18,23 @@ import {
 } from '../../../protocol/changes.js';
 import { isSeq } from '../../../protocol/sequences.js';
 import type { RawFeedRow } from '../../../protocol/types.js';
-import { onAbort, throwIfAborted } from '../../../util/async.js';
+import { type Notifier, onAbort, throwIfAborted } from '../../../util/async.js';
 import { getProperty } from '../../../util/guards.js';
 import type { FeedOptions, Interruption } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
-import { DEFAULT_HEARTBEAT_MS, type FeedTimeouts } from './feed-timeouts.js';
+import type { ChangeBuffer } from './change-buffer.js';
+import { DEFAULT_HEARTBEAT_MS, FeedTimeouts } from './feed-timeouts.js';
+import type { PageSizer, RequestKind } from './page-sizer.js';
+import { feedContextOf, type RowReceiver } from './row-receiver.js';
+
+/** A feed that has caught up has no work to lose, and the app waits to hear of an outage. */
+const MAX_TRIES = { page: 4, poll: 1 };
 
 /** The parameters of one request, and how its response is read. */
-export interface FeedRequest extends PageParams, Pick<EarlyResults, 'getAwaitedCount'> {
+export interface FeedRequest extends PageParams {
   /** Add no parameter to the app's options, as PouchDB does while it catches up. */
   hasBuiltinQuery?: boolean;
-  /** The size at which the response is cut off. */
+  /** The size at which the response is cut off. By default, that depends on its documents. */
   maxBytes?: number;
   /** Receives rows before the response is complete. The last one has a sequence. */
   onRows: (rows: RawFeedRow[]) => void;
@@ -35,39 +42,76 @@ export interface FeedRequest extends PageParams, Pick<EarlyResults, 'getAwaitedC
   signal?: AbortSignal;
 }
 
-interface FeedClientOptions extends Pick<
-  FeedOptions,
-  'changesOptions' | 'signal' | 'login' | 'stats'
-> {
+/** What the classes that read one feed have in common. */
+export interface FeedParts extends FeedOptions {
   source: Server;
-}
-
-export function feedContextOf({ baseUrl }: { baseUrl: string }): RequestContext {
-  return { operation: 'Reading the changes', url: baseUrl };
+  /** The server applies a filter. */
+  isFiltered: boolean;
+  buffer: ChangeBuffer;
+  sizer: PageSizer;
+  receiver: RowReceiver;
+  /** Is notified to end a delay between two requests. */
+  pollRequested: Notifier;
 }
 
 export class FeedClient {
-  readonly #options: FeedClientOptions;
+  readonly #options: FeedParts;
   readonly #timeouts: FeedTimeouts;
   readonly #context: RequestContext;
   #interruption: Interruption | undefined;
+  /** Counts as the first try of the next request, which therefore waits. */
+  #throttling: { error: unknown } | undefined;
 
-  constructor(options: FeedClientOptions, timeouts: FeedTimeouts) {
+  constructor(options: FeedParts) {
     this.#options = options;
-    this.#timeouts = timeouts;
+    this.#timeouts = new FeedTimeouts(options.source, options.changesOptions, options.isFiltered);
     this.#context = feedContextOf(options.source);
   }
 
-  /** Returns the parsed body, without the rows that were passed to `onRows`. */
+  /**
+   * Runs `request` until it succeeds. The rows of a truncated response count as progress.
+   *
+   * @throws The error of the last try.
+   */
+  withRetries<T>(kind: RequestKind, request: () => Promise<T>): Promise<T> {
+    const { source, buffer, pollRequested, log, signal } = this.#options;
+    let rowCount = 0;
+    const countedRequest = () => {
+      const throttling = this.#throttling;
+      this.#throttling = undefined;
+      rowCount = buffer.totalCount;
+      return throttling ? Promise.reject(throttling.error) : request();
+    };
+    return withRetries(countedRequest, {
+      kind: 'feed',
+      maxTriesOf: (error) =>
+        isThrottled(error) || isPermanent(error) ? undefined : MAX_TRIES[kind],
+      hasProgressed: () => buffer.totalCount > rowCount,
+      adapt: (failedTry) => this.#adapt(kind, failedTry),
+      retryRequested: pollRequested,
+      liveness: source.liveness,
+      log,
+      signal,
+    });
+  }
+
+  /**
+   * Call this if a large page or a long poll has failed. A page or a poll takes its place.
+   *
+   * @throws The error, if the feed has failed.
+   */
+  prepareReplacement(error: unknown): void {
+    if (this.#options.signal.aborted || hasStatus(error, 401)) throw error;
+    if (isThrottled(error)) this.#throttling = { error };
+  }
+
+  /** Sends one try. Returns the parsed body, without the rows that were passed to `onRows`. */
   async send(request: FeedRequest): Promise<unknown> {
     const { signal } = this.#options;
     throwIfAborted(signal);
     const timeoutMs = request.isLongPoll ? this.#timeouts.longPollMs : this.#timeouts.pageMs;
-    const controller = new AbortController();
-    const abort = () => controller.abort();
-    const unlinkReader = onAbort(signal, abort);
-    const unlinkRequest = request.signal && onAbort(request.signal, abort);
-    const deadline = new Deadline({ context: this.#context, timeoutMs, signal: controller.signal });
+    const deadline = new Deadline({ context: this.#context, timeoutMs, signal });
+    const unlink = request.signal && onAbort(request.signal, () => deadline.abort());
     try {
       return await deadline.run(() => this.#fetch(request, deadline));
     } catch (error) {
@@ -79,8 +123,7 @@ export class FeedClient {
       throw error;
     } finally {
       deadline.end();
-      unlinkReader();
-      unlinkRequest?.();
+      unlink?.();
     }
   }
 
@@ -96,6 +139,22 @@ export class FeedClient {
     const interruption = this.#interruption;
     this.#interruption = undefined;
     return interruption;
+  }
+
+  async #adapt(kind: RequestKind, failedTry: FailedTry): Promise<boolean> {
+    const { source, sizer, login, log } = this.#options;
+    const { error } = failedTry;
+    if (login && !login.isAccepted) throw error;
+    // PouchDB has no timeout, so it would have waited for a server that is only slow.
+    if (kind === 'page' && sizer.isBuiltin(kind) && isTimeout(error)) {
+      if (!(await source.liveness.isResponding())) throw error;
+      this.#timeouts.extendForPages();
+    }
+    const { hasFallenBack } = sizer;
+    const fallsBack = sizer.shrink(kind, failedTry);
+    if (fallsBack && !hasFallenBack)
+      log.warn("Falling back to PouchDB's requests for the changes feed", error);
+    return fallsBack;
   }
 
   #recordFailure({ isLongPoll, signal }: FeedRequest, error: unknown): void {
@@ -142,19 +201,20 @@ export class FeedClient {
   }
 
   #createEarlyResults(request: FeedRequest, signal: AbortSignal): EarlyResults {
+    const { source, receiver, stats } = this.#options;
     return {
       // A retry continues after the last sequence, so rows after it would be read twice.
       canEndWith: (row) => isSeq(getProperty(row, 'seq')),
-      getAwaitedCount: request.getAwaitedCount,
-      maxBytes: request.maxBytes,
+      getAwaitedCount: () => receiver.awaitedRows,
+      maxBytes: request.maxBytes ?? receiver.maxResponseBytes,
       cutsOff: true,
       onResults: (rows, textLength) => {
         // A `fetch` that ignores the signal keeps delivering rows that have been requested again.
         if (signal.aborted) return;
         if (!rows.every(isRawFeedRow)) throw badShapeError(this.#context, 'a row has no `changes`');
-        this.#options.source.liveness.clock.recordSuccess('feed');
+        source.liveness.clock.recordSuccess('feed');
         request.onRows(rows);
-        this.#options.stats.recordBytesReceived(textLength);
+        stats.recordBytesReceived(textLength);
       },
     };
   }

@@ -6,31 +6,14 @@
 import { nextPollDelayMs, stopPolling, tryAcquireSlot } from '../../../http/longpoll-slots.js';
 import { type ChangesResponse, parseChangesResponse } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
-import { type Notifier, onAbort, throwIfAborted } from '../../../util/async.js';
+import { onAbort, throwIfAborted } from '../../../util/async.js';
 import { originOf } from '../../../util/url.js';
-import type { FeedOptions } from '../../common/changes-reader.js';
-import type { Server } from '../server/server.js';
-import type { ChangeBuffer } from './change-buffer.js';
-import type { FeedClient, FeedRequest } from './feed-client.js';
-import type { FeedRetrier } from './feed-retrier.js';
-import type { PageSizer } from './page-sizer.js';
-import type { RowReceiver } from './row-receiver.js';
+import type { FeedClient, FeedParts, FeedRequest } from './feed-client.js';
 
 /** The minimum time between two long polls, in case the server ends each one immediately. */
 const MIN_LONG_POLL_INTERVAL_MS = 1_000;
 
-interface LiveReaderOptions extends Pick<FeedOptions, 'onReconnect' | 'signal'> {
-  source: Server;
-  client: FeedClient;
-  retrier: FeedRetrier;
-  receiver: RowReceiver;
-  buffer: ChangeBuffer;
-  sizer: PageSizer;
-  /** The server applies a filter. */
-  isFiltered: boolean;
-  /** Is notified to end a delay between two requests. */
-  pollRequested: Notifier;
-}
+type LiveReaderOptions = FeedParts & { client: FeedClient };
 
 export class LiveReader {
   readonly #options: LiveReaderOptions;
@@ -82,7 +65,7 @@ export class LiveReader {
 
   /** Returns `undefined` if a normal request has to follow. */
   async #tryLongPoll(): Promise<ChangesResponse | undefined> {
-    const { source, retrier, pollRequested, signal } = this.#options;
+    const { source, client, pollRequested, signal } = this.#options;
     const slot = await tryAcquireSlot(this, originOf(source.baseUrl));
     if (!slot) {
       await pollRequested.wait(signal, nextPollDelayMs());
@@ -95,7 +78,7 @@ export class LiveReader {
       // A proxy may end a long poll with a response of its own, which parses to `undefined`.
       return parseChangesResponse(await this.#send({ isLongPoll: true, signal: longPoll.signal }));
     } catch (error) {
-      if (!longPoll.signal.aborted) retrier.prepareReplacement(error);
+      if (!longPoll.signal.aborted) client.prepareReplacement(error);
       return undefined;
     } finally {
       this.#longPoll = undefined;
@@ -106,15 +89,14 @@ export class LiveReader {
 
   /** Requests the changes that exist now, without waiting for any. */
   async #poll(): Promise<ChangesResponse> {
-    const { client, retrier } = this.#options;
-    return client.parse(await retrier.run('poll', () => this.#send()));
+    const { client } = this.#options;
+    return client.parse(await client.withRetries('poll', () => this.#send()));
   }
 
   async #send(longPoll?: Pick<FeedRequest, 'isLongPoll' | 'signal'>): Promise<unknown> {
-    const { client, receiver, buffer, sizer } = this.#options;
+    const { client, buffer, sizer } = this.#options;
     try {
       return await client.send({
-        ...receiver.deliveryLimits,
         ...longPoll,
         since: this.#scannedSeq ?? buffer.lastSeq,
         limit: sizer.rows,

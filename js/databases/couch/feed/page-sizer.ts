@@ -1,9 +1,12 @@
 // Chooses the number of rows to request from a server's changes feed. Pages grow while requests
-// succeed. `feed-retrier.ts` decides when they get smaller.
+// succeed. After failures they shrink, fall back to PouchDB's request, and are then halved. So a feed
+// only fails once the request that PouchDB would send has failed too.
 //
 // A server may search for a long time to fill a filtered page, and a proxy may hold back its rows
 // until then. So those pages start at PouchDB's size, and only grow as far as the search is fast.
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';
+import { isNetworkError, isThrottled, isTimeout } from '../../../http/error-classes.js';
+import type { FailedTry } from '../../../http/retry.js';
 import type { PageParams } from '../../../protocol/changes.js';
 import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../../common/changes-reader.js';
 
@@ -24,6 +27,15 @@ const TARGET_FILTERED_PAGE_MS = 3_000;
  * the cost of a page. If a page is truncated, the next one starts after its last sequence.
  */
 const DEFAULT_SEQ_INTERVAL = 250;
+
+/** A network error may be a 429 without CORS headers, which smaller pages would make worse. */
+const TRIES_BEFORE_HALVING = 3;
+
+/** A server that throttles gets more tries, because small pages mean more requests. */
+const THROTTLED_TRIES_BEFORE_FALLBACK = 5;
+
+/** Pages are read until a feed has caught up, and polls after that. */
+export type RequestKind = 'page' | 'poll';
 
 type PageSize = Pick<PageParams, 'limit' | 'seqInterval'>;
 
@@ -55,8 +67,9 @@ export class PageSizer {
     return this.#hasFallenBack;
   }
 
-  get isLargerThanBuiltin(): boolean {
-    return this.rows > this.#builtinRows;
+  /** A poll has no parameter that PouchDB's live feed lacks. A page has, until it falls back. */
+  isBuiltin(kind: RequestKind): boolean {
+    return (kind === 'poll' || this.#hasFallenBack) && this.rows <= this.#builtinRows;
   }
 
   /** Only CouchDB supports `seq_interval`, and a filtered feed needs the sequence of every row. */
@@ -111,18 +124,23 @@ export class PageSizer {
     this.#rows = Math.max(this.#rows, Math.min(MAX_PAGE_ROWS, Math.ceil(this.#rows * factor)));
   }
 
-  /** Undoes one step of growth, but stays at or above PouchDB's page size. */
-  shrink(): void {
-    this.#rows = Math.max(this.#builtinRows, Math.ceil(this.rows / GROWTH_FACTOR));
-  }
-
-  /** Goes below PouchDB's page size, because even that has failed. */
-  halve(): void {
-    this.#rows = Math.ceil(this.rows / 2);
-  }
-
-  fallBack(): void {
+  /** Call this for each failed try. Returns true if the next one falls back to PouchDB's request. */
+  shrink(kind: RequestKind, { error, tries, isLast }: FailedTry): boolean {
+    const wasBuiltin = this.isBuiltin(kind);
+    const isWaitedOut = wasBuiltin || (!isLast && tries < THROTTLED_TRIES_BEFORE_FALLBACK);
+    if (isThrottled(error) && isWaitedOut) return false;
+    if (wasBuiltin) {
+      if (!isNetworkError(error) || tries >= TRIES_BEFORE_HALVING)
+        this.#rows = Math.ceil(this.rows / 2);
+      return false;
+    }
+    // One failure may be a closed connection, so it only undoes one step of growth.
+    if (tries === 1 && !isLast && !isTimeout(error)) {
+      this.#rows = Math.max(this.#builtinRows, Math.ceil(this.rows / GROWTH_FACTOR));
+      return false;
+    }
     this.#hasFallenBack = true;
     this.#rows = Math.min(this.#rows, this.#builtinRows);
+    return true;
   }
 }

@@ -1,6 +1,6 @@
 // Adds the rows of each response to the buffer, and reports the new position. If the rows include
 // documents, it also keeps the pages within the memory limit.
-import { badShapeError } from '../../../core/errors.js';
+import { badShapeError, type RequestContext } from '../../../core/errors.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';
 import { includesDocs } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
@@ -9,7 +9,6 @@ import type { FeedOptions } from '../../common/changes-reader.js';
 import { ReadSizer } from '../../common/read-sizer.js';
 import type { Server } from '../server/server.js';
 import type { ChangeBuffer } from './change-buffer.js';
-import { feedContextOf, type FeedRequest } from './feed-client.js';
 import type { PageSizer } from './page-sizer.js';
 
 /**
@@ -18,15 +17,16 @@ import type { PageSizer } from './page-sizer.js';
  */
 const FIRST_DELIVERY_ROWS = BUILTIN_BATCH_SIZE + 1;
 
-interface RowReceiverOptions extends Pick<
-  FeedOptions,
-  'changesOptions' | 'batchSize' | 'onPosition' | 'targetPageBytes' | 'hurriesFirstRows' | 'login'
-> {
+interface RowReceiverOptions extends FeedOptions {
   source: Server;
   buffer: ChangeBuffer;
   sizer: PageSizer;
   /** Is called after each {@link RowReceiver.add}. */
   onAdded: () => void;
+}
+
+export function feedContextOf({ baseUrl }: { baseUrl: string }): RequestContext {
+  return { operation: 'Reading the changes', url: baseUrl };
 }
 
 export class RowReceiver {
@@ -49,12 +49,19 @@ export class RowReceiver {
     return this.#fittingRows;
   }
 
-  /** When rows are needed before their response is complete. */
-  get deliveryLimits(): Pick<FeedRequest, 'getAwaitedCount' | 'maxBytes'> {
-    return {
-      getAwaitedCount: () => (this.#awaitsFirstRows ? FIRST_DELIVERY_ROWS : undefined),
-      maxBytes: this.#bodySizer?.maxBytes,
-    };
+  /** The size at which a response is cut off, if any. */
+  get maxResponseBytes(): number | undefined {
+    return this.#bodySizer?.maxBytes;
+  }
+
+  /**
+   * How many rows are needed before their response is complete, if any. Apps compute their progress
+   * from `pending`, so rows are not hurried without that number.
+   */
+  get awaitedRows(): number | undefined {
+    const { hurriesFirstRows, buffer } = this.#options;
+    const isHurried = hurriesFirstRows && buffer.totalCount === 0 && buffer.pendingOnServer;
+    return isHurried ? FIRST_DELIVERY_ROWS : undefined;
   }
 
   /**
@@ -71,12 +78,6 @@ export class RowReceiver {
     if (login) source.identity.recordFeedSeq(buffer.lastSeq);
     this.#adaptToBodies(rows);
     onAdded();
-  }
-
-  /** Apps compute their progress from `pending`, so rows are not hurried without that number. */
-  get #awaitsFirstRows(): boolean {
-    const { hurriesFirstRows, buffer } = this.#options;
-    return hurriesFirstRows && buffer.totalCount === 0 && Boolean(buffer.pendingOnServer);
   }
 
   #adaptToBodies(rows: RawFeedRow[]): void {
