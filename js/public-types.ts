@@ -1,5 +1,6 @@
 /// <reference types="pouchdb-core" preserve="true" />
 /// <reference types="pouchdb-replication" preserve="true" />
+import type { EventEmitter } from './pouchdb-internals/members.js';
 
 // The types of the public API. The package's declarations and docs/api.md are generated from this
 // file and from index.ts.
@@ -242,8 +243,8 @@ export interface Stats {
    */
   withoutEngine: string | null;
   /**
-   * The bytes received. For JSON, this is the length of the text in UTF-16 code units. Without the
-   * engine, neither these nor `bytesSent` are counted.
+   * The bytes received. For the changes feed, this is the length of the text in UTF-16 code units.
+   * Without the engine, neither these nor `bytesSent` are counted.
    */
   bytes: number;
   /**

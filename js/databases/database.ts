@@ -4,7 +4,7 @@
 import type { Log } from '../core/log.js';
 import type { LackingFiles } from '../core/progress.js';
 import type { Liveness } from '../http/liveness.js';
-import type { RetryOptions } from '../http/retry.js';
+import { type RetryOptions, withRetries } from '../http/retry.js';
 import { findUnreadableAttachments } from '../pouchdb-internals/adapters/attachment-storage.js';
 import type { MethodName } from '../pouchdb-internals/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb-internals/members.js';
@@ -43,10 +43,7 @@ import type {
 } from './common/downloader.js';
 import type { TransferSettings, WriteFunction, WriteRequest } from './common/transfer.js';
 
-export type CheckpointRetryOptions = Pick<
-  RetryOptions,
-  'kind' | 'signal' | 'competesWithUploads' | 'onFailure'
->;
+export type DatabaseRetryOptions = Omit<RetryOptions, 'log' | 'liveness'>;
 
 export interface DownloadContext extends Omit<TransferSettings, 'options'> {
   /** The database that the documents are for. Attachments that it has are not downloaded. */
@@ -67,6 +64,9 @@ export abstract class Database {
   readonly log: Log;
   /** Also true for a remote adapter that is not known to be PouchDB's own. */
   abstract readonly isRemote: boolean;
+  /** `undefined` for a local database. */
+  readonly liveness: Liveness | undefined;
+  #quorumMissCount = 0;
   #initialPurgeCount: number | undefined;
   #latestPurgeCount: number | undefined;
 
@@ -84,14 +84,13 @@ export abstract class Database {
 
   // The connection
 
-  /** `undefined` for a local database. */
-  get liveness(): Liveness | undefined {
-    return undefined;
-  }
-
   /** The number of responses with status 202. See write-quorum.ts. */
   get quorumMissCount(): number {
-    return 0;
+    return this.#quorumMissCount;
+  }
+
+  protected recordStatus(status: number): void {
+    if (status === 202) this.#quorumMissCount += 1;
   }
 
   /** Whether callers have to wait for one request before the next, as nothing else limits them. */
@@ -130,6 +129,14 @@ export abstract class Database {
 
   /** Rewrites an error of the plugin's own requests in place, before the app sees it. */
   async explainError(_error: unknown): Promise<void> {}
+
+  /** Runs a request by the rule of http/retry.ts. */
+  withRetries<T>(
+    request: (isRetry: boolean) => Promise<T>,
+    options: DatabaseRetryOptions,
+  ): Promise<T> {
+    return withRetries(request, { ...options, log: this.log, liveness: this.liveness });
+  }
 
   // Information
 
@@ -315,7 +322,7 @@ export abstract class Database {
   abstract putCheckpoint(checkpoint: NewDoc): Promise<void>;
 
   /** Runs a task that reads or writes a checkpoint. Only the plugin's own requests are retried. */
-  withCheckpointRetries<T>(task: () => Promise<T>, _options: CheckpointRetryOptions): Promise<T> {
+  withCheckpointRetries<T>(task: () => Promise<T>, _options: DatabaseRetryOptions): Promise<T> {
     return task();
   }
 
@@ -328,7 +335,9 @@ export abstract class Database {
    * Returns the latest sequence up to `seq` before which no further change can appear, or
    * `undefined` while another tab may write at any sequence.
    */
-  abstract stableSeq(seq: Seq): Promise<Seq | undefined>;
+  stableSeq(seq: Seq): Promise<Seq | undefined> {
+    return Promise.resolve(seq);
+  }
 }
 
 /** Whether the wrappers have left the call as it was, apart from its documents. */

@@ -10,7 +10,7 @@ import type { Options } from '../public-types.js';
 import { resolveEndpoint } from './common/private-adapter.js';
 import { CouchDatabase } from './couch/couch-database.js';
 import { findBypassedCode } from './couch/server/bypassed-code.js';
-import type { Server } from './couch/server/server.js';
+import { Server } from './couch/server/server.js';
 import type { Database } from './database.js';
 import { PouchDatabase } from './pouch/pouch-database.js';
 import { RemotePouchDatabase } from './pouch/remote-pouch-database.js';
@@ -59,9 +59,9 @@ export async function withDatabase<T>(
   return task(usableDatabaseOf(database));
 }
 
-/** Returns the connection of a database that is on the planned route. */
+/** Returns the database if it is on the planned route. */
 export function serverOf(database: Database): Server | undefined {
-  return database instanceof CouchDatabase ? database.server : undefined;
+  return database instanceof Server ? database : undefined;
 }
 
 /** Whether the database is a server on the plain route. */

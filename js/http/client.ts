@@ -13,13 +13,7 @@ import { withSlotRevocation } from './longpoll-slots.js';
 import { withLiveness, withLockoutGuard, withTokenRenewal } from './middleware.js';
 import { canCheckConnections, withConnectionCheck, withFirstContact } from './repeated-gets.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
-import {
-  type AdapterInit,
-  type ClientInit,
-  getHeader,
-  type HttpResponse,
-  type Send,
-} from './types.js';
+import type { AdapterInit, ClientInit, HttpResponse, Send } from './types.js';
 
 /** The grace period of a request that has timed out, as a multiple of the idle timeout. */
 const ABORT_GRACE_FACTOR = 8;
@@ -38,7 +32,6 @@ export interface HttpClientOptions {
 }
 
 export class HttpClient {
-  readonly stallTimeoutMs: number;
   readonly liveness: Liveness;
   readonly #options: HttpClientOptions;
   readonly #lockoutGuard: LockoutGuard;
@@ -55,7 +48,6 @@ export class HttpClient {
   constructor(options: HttpClientOptions) {
     const { databaseUrl, transport, liveness } = options;
     const { stallTimeoutMs } = liveness;
-    this.stallTimeoutMs = stallTimeoutMs;
     this.liveness = liveness;
     this.#options = options;
     this.#lockoutGuard = new LockoutGuard(stallTimeoutMs);
@@ -81,7 +73,9 @@ export class HttpClient {
    * ignore the abort, and a retry would then compete with the original request for bandwidth.
    */
   get abortGraceMs(): number {
-    return this.#options.transport.usesAppFetch ? this.stallTimeoutMs * ABORT_GRACE_FACTOR : 0;
+    return this.#options.transport.usesAppFetch
+      ? this.liveness.stallTimeoutMs * ABORT_GRACE_FACTOR
+      : 0;
   }
 
   /** Whether the database has accepted the credentials, with no 401 or interruption since. */
@@ -113,7 +107,7 @@ export class HttpClient {
     const parent = isCheckpoint ? this.#checkpointController : this.#requestController;
     const deadline = new Deadline({
       context: contextOf(url, init),
-      timeoutMs: settings.timeoutMs ?? this.stallTimeoutMs,
+      timeoutMs: settings.timeoutMs ?? this.liveness.stallTimeoutMs,
       signal: parent.signal,
       // Only transfers of documents, which set their own timeout, are worth waiting for.
       graceMs: settings.timeoutMs ? this.abortGraceMs : 0,
@@ -124,7 +118,8 @@ export class HttpClient {
       return await deadline.run(async () => {
         const response = await this.#send(url, init, deadline);
         const earlyResults = response.ok ? settings.earlyResults : undefined;
-        const onProgress = () => {
+        const onProgress = (byteCount: number) => {
+          this.#options.stats.recordBytesReceived(byteCount);
           deadline.recordData();
           if (response.ok) this.liveness.recordResponse(response.status, url);
         };
@@ -178,15 +173,12 @@ export class HttpClient {
     url: string,
     { settings, deadline, context, ...init }: ClientInit,
   ): Promise<HttpResponse> {
-    const { transport, stats, onSuccess } = this.#options;
+    const { transport, onSuccess } = this.#options;
     if (init.signal.aborted) throw abortedError(context);
     const request = transport.send(url, init, { ...settings, context });
     const isAttachment = Boolean(settings.isAttachment);
     const response = await deadline.track(request, isAttachment, this.abortGraceMs);
     if (response.ok) onSuccess(url, response);
-    if (!settings.isCountedByCaller) {
-      stats.recordBytesReceived(Number(getHeader(response, 'content-length')) || 0);
-    }
     return response;
   }
 }

@@ -18,7 +18,7 @@ export interface RequestSettings {
   headers?: Record<string, string>;
   /** The idle timeout of a request without a `deadline`. Defaults to the `stallTimeout` option. */
   timeoutMs?: number;
-  /** That of a caller who reads the body while it arrives. Otherwise the response is buffered. */
+  /** That of a caller who reads and counts the body while it arrives. Otherwise it is buffered. */
   deadline?: Deadline;
   /** The replication can continue without this request, so its failure is not an outage. */
   isOptional?: boolean;
@@ -28,8 +28,6 @@ export interface RequestSettings {
   isUpload?: boolean;
   /** Sends the request if the platform's own `fetch` would. The engine calls that itself. */
   callNativeFetch?: EngineFetch;
-  /** The caller adds the bytes to the statistics. Otherwise, `content-length` is added. */
-  isCountedByCaller?: boolean;
   /** For a request without a `deadline`: receives `results` while they arrive. See `streamText`. */
   earlyResults?: EarlyResults;
 }

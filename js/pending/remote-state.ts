@@ -255,7 +255,7 @@ export class RemoteState {
     const { local, remote } = this;
     const id = await remote.id();
     const server = serverOf(remote);
-    const isCouch = (await server?.identity.isCouchDB()) ?? false;
+    const isCouch = (await server?.isCouchDB()) ?? false;
     const usesPassword = server?.usesPassword ?? false;
     const url = canonicalUrl(remote.pouch);
     try {

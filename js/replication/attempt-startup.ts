@@ -265,7 +265,7 @@ export class AttemptStartup {
     const start = { since: 0, isTargetEmpty: false, hasRunBefore: false };
     // A new device has nothing to push. Starting later would mean reading all that the pull writes.
     if (remoteState && (await source.isEmpty())) return start;
-    const info = source.needsSequentialRequests ? undefined : serverOf(target)?.info.latest;
+    const info = source.needsSequentialRequests ? undefined : serverOf(target)?.infoCache.latest;
     return info && isEmptyDatabase(info) ? { ...start, isTargetEmpty: true } : undefined;
   }
 
@@ -332,7 +332,7 @@ export class AttemptStartup {
     for (const database of [target, source]) {
       const server = serverOf(database);
       // The other direction of a `sync` may just have logged in.
-      if (!server || (server.isLoggedIn && !isRetry)) continue;
+      if (!server || (server.client.isLoggedIn && !isRetry)) continue;
       if (!isRetry) server.prepareConnections();
       // A password that the app's `fetch` adds is only known from an earlier session.
       const usesPassword = server.usesPassword || (await guessing)?.knownServer?.usesPassword;
@@ -362,7 +362,7 @@ export class AttemptStartup {
     const running = this.#startPipeline(start, login);
     // If the feed is stuck, the push should get the next turn in the lockout guard, after the timeout.
     const letPushStart = () => this.#direction.hooks.letOtherDirectionStart();
-    const timer = startTimeout(letPushStart, source.stallTimeoutMs / 2);
+    const timer = startTimeout(letPushStart, source.liveness.stallTimeoutMs / 2);
     const failure = await login.outcome;
     clearTimeout(timer);
     throwIfAborted(signal);
@@ -374,8 +374,8 @@ export class AttemptStartup {
     // With any other error, a gateway may only have rejected the parameters.
     if (hasStatus(failure.error, 401) || isLockout(failure.error)) throw failure.error;
     await (hasStatus(failure.error, 404)
-      ? source.info.createIfAllowed()
-      : source.info.ensureExists());
+      ? source.infoCache.createIfAllowed()
+      : source.ensureExists());
   }
 
   /**
@@ -584,7 +584,7 @@ export class AttemptStartup {
   async #reportBacklogSize(): Promise<void> {
     const { source, options, stats } = this.#direction.context;
     if (scopeOf(options) !== UNFILTERED_SCOPE) return;
-    const info = await serverOf(source)?.info.cached();
+    const info = await serverOf(source)?.infoCache.cached();
     stats.progress.setReportedBytes(info?.sizes?.external ?? 0);
   }
 

@@ -11,7 +11,6 @@ import {
   MAX_CONFIRMING_READS,
 } from '../databases/checks/lost-revisions.js';
 import { serverOf } from '../databases/open.js';
-import { withRetries } from '../http/retry.js';
 import type { PulledPage, PulledRevisions } from '../pending/pulled-revisions.js';
 import { unconfirmedLeaves } from '../pending/push-tracker.js';
 import { batchSizeOf } from '../pipeline/batch-limits.js';
@@ -155,12 +154,12 @@ export class Echoes {
 
   async #findMissing(revisions: RevisionRef[]): Promise<RevisionRef[]> {
     const { context, diff, signal } = this.#options;
-    const { target, options, log } = context;
+    const { target, options } = context;
     if (revisions.length === 0) return [];
     if (revisions.length <= builtinReadSize(options.batch_size)) {
       // Unlike a diff, this is still sent for the final checkpoint of an attempt that has ended.
-      const retryOptions = { signal, log, liveness: target.liveness, competesWithUploads: true };
-      return withRetries(() => findMissing(target, revisions), { kind: 'lookup', ...retryOptions });
+      const retryOptions = { kind: 'lookup', signal, competesWithUploads: true } as const;
+      return target.withRetries(() => findMissing(target, revisions), retryOptions);
     }
     const size = batchSizeOf(context) ?? (serverOf(target) ? DIFF_SIZE : BUILTIN_BATCH_SIZE);
     const missing: RevisionRef[] = [];

@@ -2,7 +2,6 @@
 // It responds with 202 instead of 201, but in CouchDB 3.3 not to writes with `new_edits: false`.
 // See https://docs.couchdb.org/en/stable/cluster/theory.html
 import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
-import { withRetries } from '../../http/retry.js';
 import type { Database } from '../database.js';
 
 /** Deleting a `_local` document that does not exist needs a quorum, and changes nothing. */
@@ -28,10 +27,9 @@ export async function hasWriteQuorum(database: Database, signal: AbortSignal): P
 }
 
 async function probe(database: Database, signal: AbortSignal): Promise<void> {
-  const { log, liveness } = database;
   const send = () => database.probeQuorum(PROBE_DOCS);
   try {
-    await withRetries(send, { kind: 'lookup', signal, log, liveness });
+    await database.withRetries(send, { kind: 'lookup', signal });
   } catch (error) {
     if (mayBeOutage(error) || isThrottled(error)) throw error;
   }

@@ -28,7 +28,7 @@ export async function putLocalDoc(server: Server, localDoc: NewDoc): Promise<voi
 /** Writes a `_local` document so that a cluster prefers it to a replica's older copy. */
 async function putInTextOrder(server: Server, doc: NewDoc): Promise<unknown> {
   const sortedRev = skipToSortedRev(doc._rev);
-  if (sortedRev === undefined || !(await server.identity.isCouchDB())) return sendPut(server, doc);
+  if (sortedRev === undefined || !(await server.isCouchDB())) return sendPut(server, doc);
   try {
     return await sendPut(server, { ...doc, _rev: sortedRev });
   } catch (error) {

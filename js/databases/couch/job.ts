@@ -104,7 +104,7 @@ export class Job<Item> {
     const workKind = WORK_BY_JOB[settings.kind];
     this.#work = workKind && { kind: workKind, hasFailedPart: () => this.#failedItems.size > 0 };
     const timing = {
-      stallTimeoutMs: server.stallTimeoutMs,
+      stallTimeoutMs: server.liveness.stallTimeoutMs,
       roundTripMs: server.transport.roundTripMs ?? 0,
     };
     this.#id = this.#engine.open({ ...settings, ...timing }, this.#createHost());

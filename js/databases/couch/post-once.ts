@@ -21,7 +21,7 @@ export async function postOnce(
       response = await planned.postJson(path, body, { timeoutMs: undefined, ...request });
       planned.report(planned.items);
     },
-    signal: server.signal,
+    signal: server.client.signal,
   });
   await job.run([path]);
   return response;

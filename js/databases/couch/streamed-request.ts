@@ -36,7 +36,7 @@ export class StreamedRequest {
     const { source, planned } = download;
     this.context = { operation, url: source.baseUrl };
     this.#download = download;
-    this.#graceMs = source.abortGraceMs;
+    this.#graceMs = source.client.abortGraceMs;
     const { timeoutMs } = planned.plan;
     this.#deadline = new Deadline({ context: this.context, timeoutMs, signal: planned.signal });
   }
@@ -108,7 +108,6 @@ export class StreamedRequest {
       ...planned.announce(path, init.method),
       operation: this.context.operation,
       deadline: this.#deadline,
-      isCountedByCaller: true,
     };
     const response = await this.#withTimeout(() => source.fetch(path, { ...init, settings }));
     if (bodyOf(response)) this.#graceMs = 0;

@@ -169,7 +169,7 @@ export class PouchDatabase extends Database implements PouchSource, RevisionTree
     return this.call(() => this.pouch.info());
   }
 
-  async stableSeq(seq: Seq): Promise<Seq | undefined> {
+  override async stableSeq(seq: Seq): Promise<Seq | undefined> {
     if (!this.hasPerTabSequences) return seq;
     if (await isOpenInOtherTab(this.pouch.name)) return undefined;
     return Math.min(seqNumber(seq), await this.updateSeq());

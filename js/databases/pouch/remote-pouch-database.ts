@@ -65,6 +65,7 @@ const THROTTLED_PERIOD_MS = 10_000;
 export class RemotePouchDatabase extends PouchDatabase {
   /** Why the planned route is not used. */
   readonly reason: string;
+  override readonly liveness: Liveness;
   /**
    * PouchDB's HTTP adapter, if the database has it. Writes call it directly, because the public
    * methods hide whether a write is confirmed: its status, and every result without an `error`.
@@ -72,8 +73,6 @@ export class RemotePouchDatabase extends PouchDatabase {
   readonly #adapter: PouchInstance | undefined;
   #pendingCallCount = 0;
   readonly #becameIdle = new Notifier();
-  #quorumMissCount = 0;
-  readonly #liveness: Liveness;
   #throttledUntil = 0;
   /** Concurrent callers share it, because each request may count as a failed login. */
   #pendingId: Promise<string> | undefined;
@@ -83,26 +82,15 @@ export class RemotePouchDatabase extends PouchDatabase {
   constructor(pouch: PouchInstance, log: Log, reason: string) {
     super(pouch, log);
     this.reason = reason;
-    this.#liveness = new Liveness({ databaseUrl: canonicalUrl(pouch), log });
+    this.liveness = new Liveness({ databaseUrl: canonicalUrl(pouch), log });
     const origin = getHttpOrigin(pouch);
     this.#adapter =
-      origin &&
-      createObservedAdapter(pouch, origin, ({ status }) => {
-        if (status === 202) this.#quorumMissCount += 1;
-      });
+      origin && createObservedAdapter(pouch, origin, ({ status }) => this.recordStatus(status));
     log.warn("Using PouchDB's requests, without the engine", reason);
   }
 
   override get needsSequentialRequests(): boolean {
     return true;
-  }
-
-  override get quorumMissCount(): number {
-    return this.#quorumMissCount;
-  }
-
-  override get liveness(): Liveness {
-    return this.#liveness;
   }
 
   override call<T>(operation: () => PromiseLike<T>): Promise<T> {
@@ -117,12 +105,12 @@ export class RemotePouchDatabase extends PouchDatabase {
     try {
       const result = await operation();
       // `id()` returns a string even if its request fails.
-      if (!isString(result)) this.#liveness.recordResponse();
+      if (!isString(result)) this.liveness.recordResponse();
       return result;
     } catch (error) {
       this.#recordFailure(error);
       // A browser hides a 413 without CORS headers, so only the next request shows an outage.
-      if (!isUpload) this.#liveness.recordError(error);
+      if (!isUpload) this.liveness.recordError(error);
       throw error;
     } finally {
       if (performance.now() < this.#throttledUntil) await sleep(THROTTLED_DELAY_MS);
@@ -246,7 +234,7 @@ export class RemotePouchDatabase extends PouchDatabase {
   #recordFailure(error: unknown): void {
     markAsNetworkError(error);
     if (isThrottled(error)) this.slowDown();
-    if (mayBeOutage(error) || isThrottled(error)) this.#liveness.recordInterruption();
+    if (mayBeOutage(error) || isThrottled(error)) this.liveness.recordInterruption();
     const mayShowPassword = this.#mayBeMisparsed && messageOf(error).includes('://');
     if (mayShowPassword && isRecord(error)) hideMisparsedUrl(error, redactedUrl(this.pouch));
   }
@@ -265,7 +253,7 @@ export class RemotePouchDatabase extends PouchDatabase {
     const requestErrors = errors.filter((error) => getProperty(error, 'docId'));
     for (const error of requestErrors) {
       this.#recordFailure(error);
-      this.#liveness.recordError(error);
+      this.liveness.recordError(error);
     }
     // As in PouchDB, the documents that have arrived are written.
     if (requestErrors.length < results.length) return;

@@ -14,7 +14,6 @@ import { findLoss, type Loss, type LossOptions } from '../../databases/checks/lo
 import type { Sample } from '../../databases/common/write-tally.js';
 import type { Database } from '../../databases/database.js';
 import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
-import { withRetries } from '../../http/retry.js';
 import type { CheckpointDoc } from '../../protocol/checkpoint.js';
 import { awaitLater } from '../../util/async.js';
 import { canonicalUrl } from '../../util/url.js';
@@ -155,17 +154,13 @@ export class RestoreDetector {
     options: LossOptions,
     signal: AbortSignal,
   ): Promise<Loss> {
-    const { log, liveness } = database;
-    const retryOptions = {
-      kind: 'lookup',
-      signal,
-      log,
-      liveness,
-      competesWithUploads: true,
-    } as const;
+    const retryOptions = { kind: 'lookup', signal, competesWithUploads: true } as const;
     for (let start = 0; start < samples.length; start += this.#samplesPerRequest) {
       const batch = samples.slice(start, start + this.#samplesPerRequest);
-      const loss = await withRetries(() => findLoss(database, batch, options), retryOptions);
+      const loss = await database.withRetries(
+        () => findLoss(database, batch, options),
+        retryOptions,
+      );
       if (loss !== 'none') return loss;
     }
     return 'none';

@@ -50,12 +50,12 @@ test('still sends reads after many writes were rejected with a 401', async (t) =
   const request = { operation: 'Testing' };
 
   for (let count = 0; count < 6; count++) {
-    await assert.rejects(postOnce(remote.server, '_bulk_docs', '{"docs":[]}', request), {
+    await assert.rejects(postOnce(remote, '_bulk_docs', '{"docs":[]}', request), {
       status: 401,
     });
   }
 
-  assert.deepEqual(await postOnce(remote.server, '_revs_diff', '{}', request), {});
+  assert.deepEqual(await postOnce(remote, '_revs_diff', '{}', request), {});
 });
 
 test('sets status and retryAfterMs on checkpoint errors with an HTML or JSON body', async (t) => {
@@ -97,10 +97,10 @@ test('concurrent callers share one probe, which tells a refusal from an outage',
 
   for (const [status, result] of Object.entries(resultByStatus)) {
     couch.faults.add({ when: {}, action: faults.status(Number(status)) });
-    assert.deepEqual(
-      await Promise.all([remote.server.liveness.probe(), remote.server.liveness.probe()]),
-      [result, result],
-    );
+    assert.deepEqual(await Promise.all([remote.liveness.probe(), remote.liveness.probe()]), [
+      result,
+      result,
+    ]);
   }
 
   assert.equal(couch.countRequests(), 4);
@@ -109,12 +109,12 @@ test('concurrent callers share one probe, which tells a refusal from an outage',
 test('takes the round trip from the fastest response', async (t) => {
   const { couch, url } = await setupServer(t);
   const remote = await openRemote(t, url);
-  const estimates = [remote.server.transport.roundTripMs];
+  const estimates = [remote.transport.roundTripMs];
 
   for (const delayMs of [2_000, 100, 2_000]) {
     couch.faults.add({ when: {}, action: faults.delay(delayMs) });
-    await remote.server.liveness.probe();
-    estimates.push(remote.server.transport.roundTripMs);
+    await remote.liveness.probe();
+    estimates.push(remote.transport.roundTripMs);
   }
 
   const [initial, afterSlow, afterFast, final] = estimates;

@@ -56,7 +56,7 @@ async function startDownload(source, path = 'a/photo', isAttachment = true) {
   let text = '';
   async function send(planned) {
     const request = new StreamedRequest('Testing', {
-      source: source.server,
+      source: source,
       planned,
       stats: new StatsCollector(),
     });
@@ -67,7 +67,7 @@ async function startDownload(source, path = 'a/photo', isAttachment = true) {
     planned.report(planned.items);
   }
   const job = new Job({
-    server: source.server,
+    server: source,
     settings: { kind: 'postOnce' },
     send,
     signal: controller.signal,
@@ -78,7 +78,7 @@ async function startDownload(source, path = 'a/photo', isAttachment = true) {
 }
 
 function postDiff(remote) {
-  return postOnce(remote.server, '_revs_diff', '{}', { operation: 'Testing' });
+  return postOnce(remote, '_revs_diff', '{}', { operation: 'Testing' });
 }
 
 /** Asserts that `request` times out while `download` is still receiving data. */
@@ -101,7 +101,7 @@ test('another replication waits for attachments, and reports no outage', async (
   const { remote, other } = await setup(t);
   const onOutage = t.mock.fn();
   const watching = new AbortController();
-  const { liveness } = other.server;
+  const { liveness } = other;
   const listeners = { onFailing: onOutage, onTrying() {}, onRecovered() {} };
   liveness.clock.watch({ role: 'source', retries: false, ...listeners }, t.signal);
   const { body } = await startDownload(remote);
@@ -140,7 +140,7 @@ test('later attachments do not keep a request alive', async (t) => {
   const { couch, remote } = await setup(t);
   couch.faults.add({ when: { path: /_revs_diff/ }, action: faults.hang() });
   const diff = postDiff(remote);
-  await remote.server.liveness.probe();
+  await remote.liveness.probe();
 
   await assertStallsDuring(diff, await startDownload(remote));
 });

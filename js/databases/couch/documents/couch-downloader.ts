@@ -102,7 +102,7 @@ export class CouchDownloader implements Downloader {
     const { readsLatest = false } = this.#options;
     const [info, isCouchDB] = await Promise.all([
       this.#waitForInfo(firstCount),
-      !readsLatest && (source.identity.hasCouchDBFeed || source.identity.isCouchDB()),
+      !readsLatest && (source.identity.hasCouchDBFeed || source.isCouchDB()),
     ]);
     const job: Job<DocumentDownload> = new Job({
       server: source,
@@ -133,11 +133,11 @@ export class CouchDownloader implements Downloader {
    */
   async #waitForInfo(docCount: number): Promise<DatabaseInfo | undefined> {
     const { source } = this.#context;
-    if (!source.identity.hasCouchDBFeed) return source.info.cached();
-    if (docCount <= BUILTIN_BATCH_SIZE) return source.info.latest;
+    if (!source.identity.hasCouchDBFeed) return source.infoCache.cached();
+    if (docCount <= BUILTIN_BATCH_SIZE) return source.infoCache.latest;
     // The CORS preflight fits into that wait.
-    if (this.#isTargetEmpty && !source.info.latest) primePreflight(source);
-    return source.info.cached();
+    if (this.#isTargetEmpty && !source.infoCache.latest) primePreflight(source);
+    return source.infoCache.cached();
   }
 
   /**

@@ -51,7 +51,7 @@ export class BacklogReader {
     this.#firstPage = undefined;
     if (!pendingOnServer || !(await this.#allowsLargePages())) return undefined;
 
-    const hasOneReplica = (await source.info.cached())?.cluster?.n === 1;
+    const hasOneReplica = (await source.infoCache.cached())?.cluster?.n === 1;
     const repeatsStart = firstPage !== undefined && !hasOneReplica;
     const maxBytes = targetPageBytes * LARGE_PAGE_FACTOR;
     const size = sizer.largePage(repeatsStart ? 0 : distinctCount, maxBytes);

@@ -86,7 +86,7 @@ export class CouchChangesReader implements ChangesReader {
    */
   async #estimatePending(hasCheapRows: Promise<boolean>): Promise<void> {
     this.#isEstimatingPending = true;
-    const info = (await hasCheapRows) ? await this.#options.source.info.cached() : undefined;
+    const info = (await hasCheapRows) ? await this.#options.source.infoCache.cached() : undefined;
     if (info?.doc_count !== undefined)
       this.#buffer.estimatePending(info.doc_count + (info.doc_del_count ?? 0));
     this.#isEstimatingPending = false;
@@ -99,8 +99,8 @@ export class CouchChangesReader implements ChangesReader {
     const loginFailure = login && (await login.outcome);
     if (loginFailure) return false;
     // A gateway may hide `GET /`. A first pull sends `GET /db` anyway, which shows CouchDB too.
-    if (login && startsAtZero) source.info.prefetch();
-    const isCouchDB = await source.identity.isCouchDB();
+    if (login && startsAtZero) source.infoCache.prefetch();
+    const isCouchDB = await source.isCouchDB();
     if (isCouchDB) sizer.enableSeqInterval();
     return isCouchDB;
   }

@@ -173,7 +173,6 @@ export class FeedClient {
       reportedUrl: source.baseUrl,
       headers: body === undefined ? ACCEPT_JSON : JSON_HEADERS,
       deadline,
-      isCountedByCaller: true,
     };
     const sentAt = performance.now();
     const response = await source.fetch(path, { ...(body && { method: 'POST', body }), settings });

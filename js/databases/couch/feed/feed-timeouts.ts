@@ -60,7 +60,7 @@ export class FeedTimeouts {
 
   get pageMs(): number {
     const filterFactor = this.#isFiltered ? FILTERED_FEED_TIMEOUT_FACTOR : 1;
-    return this.#source.stallTimeoutMs * filterFactor * this.#factor;
+    return this.#source.liveness.stallTimeoutMs * filterFactor * this.#factor;
   }
 
   get longPollMs(): number {
@@ -86,7 +86,8 @@ export class FeedTimeouts {
   /** Call this when the last byte of a response has arrived. */
   recordResponse({ isLongPoll, sentAt, firstByteAt }: ResponseTiming): void {
     const endedAt = performance.now();
-    if (endedAt - sentAt < this.#source.stallTimeoutMs / 2) timeoutFactors.delete(this.#source);
+    if (endedAt - sentAt < this.#source.liveness.stallTimeoutMs / 2)
+      timeoutFactors.delete(this.#source);
     const wasStreamed = firstByteAt !== undefined && endedAt - firstByteAt > MIN_STREAMING_MS;
     if (isLongPoll && wasStreamed) bufferingOrigins.delete(this.#origin);
   }

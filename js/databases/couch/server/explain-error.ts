@@ -3,17 +3,10 @@ import { hideMisparsedUrl, messageOf } from '../../../core/errors.js';
 import { markAsNetworkError } from '../../../http/error-classes.js';
 import type { Transport } from '../../../http/transport.js';
 import { diagnoseWithCredentials } from '../../../http/why-unreachable.js';
-import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import { isRecord } from '../../../util/guards.js';
-import { canonicalUrl, redactedUrl } from '../../../util/url.js';
-import { adapterHeadersOf, type Endpoint } from '../../common/private-adapter.js';
-
-export interface ErrorOrigin {
-  pouch: PouchInstance;
-  endpoint: Endpoint;
-  transport: Transport;
-  hasMalformedCredentials: boolean;
-}
+import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../../util/url.js';
+import { adapterHeadersOf } from '../../common/private-adapter.js';
+import type { Connection } from './metadata-requests.js';
 
 /**
  * Rewrites an error in place before the app sees it. It removes parts of a password that PouchDB
@@ -21,7 +14,8 @@ export interface ErrorOrigin {
  */
 export async function explainError(
   error: unknown,
-  { pouch, endpoint, transport, hasMalformedCredentials }: ErrorOrigin,
+  { pouch, origin, endpoint }: Connection,
+  transport: Omit<Transport, 'send'>,
   signal: AbortSignal,
 ): Promise<void> {
   if (!isRecord(error)) return;
@@ -30,7 +24,7 @@ export async function explainError(
   if (isUnreachable) markAsNetworkError(error);
   const url = redactedUrl(pouch);
   const mayBeMisparsed = url !== canonicalUrl(pouch) && !hasResponded;
-  if ((hasMalformedCredentials || mayBeMisparsed) && error.url) {
+  if ((hasMalformedCredentials(origin.options.name ?? '') || mayBeMisparsed) && error.url) {
     hideMisparsedUrl(error, url);
     return;
   }

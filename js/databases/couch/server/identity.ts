@@ -1,25 +1,19 @@
 // Finds out which server this is, mostly from `GET /`: the database's ID, after which checkpoints
 // are named, and whether the server is CouchDB.
-import type { Log } from '../../../core/log.js';
 import type { HttpResponse } from '../../../http/types.js';
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import { parseServerInfo, type ServerInfo } from '../../../protocol/database-info.js';
 import { isCouchDBSeq } from '../../../protocol/sequences.js';
 import type { Seq } from '../../../protocol/types.js';
-import { canonicalUrl } from '../../../util/url.js';
+import { canonicalUrl, hasMalformedCredentials } from '../../../util/url.js';
 import type { InfoCache } from './info-cache.js';
-import { type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
+import { type Connection, type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
 
-export interface IdentityOptions {
-  /** The app's instance. */
-  pouch: PouchInstance;
+export interface IdentityOptions extends Connection {
   /** Its `GET /` must be answered with {@link Identity.earlierResponseTo}. */
   adapter: PouchInstance;
-  baseUrl: string;
-  hasMalformedCredentials: boolean;
   requests: MetadataRequests;
   info: InfoCache;
-  log: Log;
 }
 
 export class Identity {
@@ -37,7 +31,7 @@ export class Identity {
 
   constructor(options: IdentityOptions) {
     this.#options = options;
-    this.#rootUrl = options.baseUrl.replace(/[^/]+\/$/, '');
+    this.#rootUrl = options.endpoint.baseUrl.replace(/[^/]+\/$/, '');
   }
 
   /** Returns the same value as PouchDB's `id()`. It is cached. */
@@ -113,12 +107,13 @@ export class Identity {
   }
 
   async #resolveId(): Promise<string> {
-    const { pouch, adapter, hasMalformedCredentials } = this.#options;
+    const { pouch, adapter, origin } = this.#options;
     const serverInfo = await this.#readServerInfo();
     // If `GET /` fails, PouchDB derives the ID from the URL, which would lose the checkpoint.
     if (!serverInfo && this.#cachedId) return this.#cachedId;
     // That URL must not be stored if it contains part of the password.
-    if (!serverInfo?.uuid && hasMalformedCredentials) return canonicalUrl(pouch);
+    if (!serverInfo?.uuid && hasMalformedCredentials(origin.options.name ?? ''))
+      return canonicalUrl(pouch);
     return adapter.id();
   }
 }

@@ -1,41 +1,31 @@
 // Requests and caches the result of `GET /db`. As in PouchDB, that also creates a missing database.
 import { type RequestContext, requestError, statusError } from '../../../core/errors.js';
-import type { Log } from '../../../core/log.js';
 import type { HttpClient } from '../../../http/client.js';
 import { Deadline } from '../../../http/deadline.js';
 import { usesBasicAuth } from '../../../http/lockout-guard.js';
-import type { HttpSetup } from '../../../pouchdb-internals/http-setup.js';
-import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import { parseDatabaseInfo } from '../../../protocol/database-info.js';
 import type { DatabaseInfo } from '../../../protocol/types.js';
 import { resolveWithin } from '../../../util/async.js';
 import { getProperty } from '../../../util/guards.js';
-import type { Endpoint } from '../../common/private-adapter.js';
-import type { Capabilities } from './capabilities.js';
-import { type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
+import { capabilitiesOf } from './capabilities.js';
+import { type Connection, type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
 
 const OPERATION = 'Reading the database information';
 
 /** With `skip_setup`, how long the replication waits for a `GET /db` that it can do without. */
 const OPTIONAL_INFO_WAIT_MS = 5_000;
 
-export interface InfoCacheOptions {
-  pouch: PouchInstance;
-  endpoint: Endpoint;
-  setup: HttpSetup;
-  /** The adapter's option `skip_setup`. */
-  skipsSetup: boolean;
+export interface InfoCacheOptions extends Connection {
   client: HttpClient;
   requests: MetadataRequests;
-  capabilities: Capabilities;
   /** Receives each result. */
   onInfo: (info: DatabaseInfo) => void;
-  log: Log;
 }
 
 export class InfoCache {
   readonly #options: InfoCacheOptions;
   readonly #context: RequestContext;
+  readonly #skipsSetup: boolean;
   #info: Promise<DatabaseInfo> | undefined;
   /** The result of `#info`, or `undefined` if it fails or takes too long. */
   #timelyInfo: Promise<DatabaseInfo | undefined> | undefined;
@@ -45,6 +35,7 @@ export class InfoCache {
   constructor(options: InfoCacheOptions) {
     this.#options = options;
     this.#context = { operation: OPERATION, url: options.endpoint.baseUrl };
+    this.#skipsSetup = Boolean(options.origin.options.skip_setup);
   }
 
   /** The latest result of {@link read} that has arrived. */
@@ -59,8 +50,8 @@ export class InfoCache {
 
   /** Like {@link read}, but returns `undefined` if the request fails or takes too long. */
   async readOptional(): Promise<DatabaseInfo | undefined> {
-    const { capabilities, log } = this.#options;
-    if (capabilities.isDisabled('optionalInfo')) return this.cached();
+    const { pouch, log } = this.#options;
+    if (capabilitiesOf(pouch).isDisabled('optionalInfo')) return this.cached();
     this.read().catch(log.ignoreFailureOf(OPERATION));
     return this.cached();
   }
@@ -84,7 +75,7 @@ export class InfoCache {
 
   /** With `skip_setup`, errors are ignored: PouchDB sends no request, and a gateway may forbid it. */
   async ensureExists(): Promise<void> {
-    await (this.#options.skipsSetup ? this.readOptional() : this.read());
+    await (this.#skipsSetup ? this.readOptional() : this.read());
   }
 
   /** Like {@link ensureExists}, after another request has got a 404. */
@@ -94,8 +85,7 @@ export class InfoCache {
 
   /** Only the app's instance may create the database, and it only does so on its first use. */
   get #mayCreate(): boolean {
-    const { skipsSetup, setup } = this.#options;
-    return !skipsSetup && !setup.isComplete;
+    return !this.#skipsSetup && !this.#options.origin.setup.isComplete;
   }
 
   #cache(info: Promise<DatabaseInfo>): Promise<DatabaseInfo> {
@@ -110,21 +100,21 @@ export class InfoCache {
 
   /** With `skip_setup`, PouchDB's push never sends `GET /db`, so it must not depend on an answer. */
   async #limitWait(info: Promise<DatabaseInfo>): Promise<DatabaseInfo | undefined> {
-    const { skipsSetup, client } = this.#options;
     const result = info.catch(() => undefined);
-    if (!skipsSetup) return result;
-    return resolveWithin(result, OPTIONAL_INFO_WAIT_MS, client.signal);
+    if (!this.#skipsSetup) return result;
+    return resolveWithin(result, OPTIONAL_INFO_WAIT_MS, this.#options.client.signal);
   }
 
   async #fetch(): Promise<DatabaseInfo> {
-    const { endpoint, skipsSetup, client, requests, capabilities } = this.#options;
+    const { pouch, endpoint, client, requests } = this.#options;
     // Otherwise, a 401 may only mean that a session has expired.
     const isRefusalFinal = usesBasicAuth(endpoint.headers) || client.isLoggedIn;
-    const response = skipsSetup
+    const response = this.#skipsSetup
       ? await requests.getOptional(endpoint.baseUrl, OPERATION, OPTIONAL_RETRY_MS)
       : await requests.getWithRetries(endpoint.baseUrl, { operation: OPERATION });
     const { status } = response;
-    if (status === 401 && skipsSetup && isRefusalFinal) capabilities.disable('optionalInfo');
+    if (status === 401 && this.#skipsSetup && isRefusalFinal)
+      capabilitiesOf(pouch).disable('optionalInfo');
     const body = await response.json().catch(() => undefined);
     if (response.ok && body === undefined) {
       throw requestError(this.#context, 'the response is not valid JSON', {
@@ -139,8 +129,12 @@ export class InfoCache {
 
   async #create(): Promise<DatabaseInfo> {
     const { pouch, client } = this.#options;
-    const { signal, stallTimeoutMs } = client;
-    const deadline = new Deadline({ context: this.#context, timeoutMs: stallTimeoutMs, signal });
+    const { signal, liveness } = client;
+    const deadline = new Deadline({
+      context: this.#context,
+      timeoutMs: liveness.stallTimeoutMs,
+      signal,
+    });
     const body = await deadline.run(() => pouch.info()).finally(() => deadline.end());
     if (getProperty(body, 'error')) throw statusError(this.#context, body, { status: 404 });
     return this.#record(body);
@@ -149,6 +143,7 @@ export class InfoCache {
   #record(body: unknown): DatabaseInfo {
     const info = parseDatabaseInfo(body);
     this.#latest = info;
+    if (info.update_seq !== undefined) this.#options.requests.recordInfo();
     this.#options.onInfo(info);
     return info;
   }

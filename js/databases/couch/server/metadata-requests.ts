@@ -6,6 +6,8 @@ import { isThrottled } from '../../../http/error-classes.js';
 import type { Health } from '../../../http/liveness.js';
 import { withRetries } from '../../../http/retry.js';
 import { createHeadersLike, type HttpResponse, type RequestSettings } from '../../../http/types.js';
+import type { HttpOrigin } from '../../../pouchdb-internals/builtin-code.js';
+import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import { documentPath } from '../../../protocol/paths.js';
 import { createChildController, sleep } from '../../../util/async.js';
 import { adapterHeadersOf, type Endpoint } from '../../common/private-adapter.js';
@@ -13,40 +15,41 @@ import { adapterHeadersOf, type Endpoint } from '../../common/private-adapter.js
 /** How long a request is retried if the replication can continue without it. */
 export const OPTIONAL_RETRY_MS = 2_000;
 
+/** How the app's instance reaches its database. */
+export interface Connection {
+  pouch: PouchInstance;
+  origin: HttpOrigin;
+  endpoint: Endpoint;
+  log: Log;
+}
+
 export class MetadataRequests {
-  readonly #client: HttpClient;
-  readonly #endpoint: Endpoint;
-  readonly #skipsSetup: boolean;
-  readonly #log: Log;
+  readonly #options: Connection & { client: HttpClient };
   /** The database once `GET /db` has worked. Until then a checkpoint, which PouchDB reads too. */
   #probeUrl: string | undefined;
 
-  /** @param skipsSetup - The adapter's option `skip_setup`. */
-  constructor(client: HttpClient, endpoint: Endpoint, skipsSetup: boolean, log: Log) {
-    this.#client = client;
-    this.#endpoint = endpoint;
-    this.#skipsSetup = skipsSetup;
-    this.#log = log;
+  constructor(options: Connection & { client: HttpClient }) {
+    this.#options = options;
   }
 
   /** With `skip_setup`, a gateway may forbid `GET /db`, and still accept documents. */
   get canDetectRefusal(): boolean {
-    return this.#probeUrl !== undefined || !this.#skipsSetup;
+    return this.#probeUrl !== undefined || !this.#options.origin.options.skip_setup;
   }
 
   /** Call this when `GET /db` has worked. */
   recordInfo(): void {
-    this.#probeUrl = this.#endpoint.baseUrl;
+    this.#probeUrl = this.#options.endpoint.baseUrl;
   }
 
   /** Call this when a checkpoint is read. */
   recordCheckpointId(id: string): void {
-    this.#probeUrl ??= this.#endpoint.baseUrl + documentPath(id);
+    this.#probeUrl ??= this.#options.endpoint.baseUrl + documentPath(id);
   }
 
   /** @throws if there is no response. */
   async sendProbe(): Promise<Health> {
-    const { baseUrl } = this.#endpoint;
+    const { baseUrl } = this.#options.endpoint;
     const url = this.#probeUrl ?? baseUrl;
     const { status } = await this.get(url, { operation: 'Checking the server', isOptional: true });
     if (status >= 500) return 'down';
@@ -58,18 +61,18 @@ export class MetadataRequests {
 
   /** Sends one request, and returns the response whatever its status. */
   get(url: string, settings: RequestSettings): Promise<HttpResponse> {
-    const headers = createHeadersLike(this.#endpoint.headers, [
+    const headers = createHeadersLike(this.#options.endpoint.headers, [
       ['accept', 'application/json'],
-      ...adapterHeadersOf(this.#endpoint),
+      ...adapterHeadersOf(this.#options.endpoint),
     ]);
-    return this.#client.fetch(url, { headers, credentials: 'include', settings });
+    return this.#options.client.fetch(url, { headers, credentials: 'include', settings });
   }
 
   /** Returns the response unless its status is 5xx or asks for a retry. */
   getWithRetries(
     url: string,
     settings: RequestSettings & { operation: string },
-    signal = this.#client.signal,
+    signal = this.#options.client.signal,
   ): Promise<HttpResponse> {
     const request = async () => {
       const response = await this.get(url, settings);
@@ -80,13 +83,13 @@ export class MetadataRequests {
       });
     };
     // The app need not hear of a request that the replication can do without.
-    const liveness = settings.isOptional ? undefined : this.#client.liveness;
-    return withRetries(request, { kind: 'info', signal, log: this.#log, liveness });
+    const liveness = settings.isOptional ? undefined : this.#options.client.liveness;
+    return withRetries(request, { kind: 'info', signal, log: this.#options.log, liveness });
   }
 
   /** Sends a GET that the replication can do without, and retries it for at most `retryMs`. */
   async getOptional(url: string, operation: string, retryMs: number): Promise<HttpResponse> {
-    const deadline = createChildController(this.#client.signal);
+    const deadline = createChildController(this.#options.client.signal);
     void sleep(retryMs, deadline.signal).then(() => deadline.abort());
     try {
       return await this.getWithRetries(url, { operation, isOptional: true }, deadline.signal);

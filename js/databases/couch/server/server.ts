@@ -1,7 +1,6 @@
 // The connection to one database on a server, and what is known about both. The feed, downloads and
 // uploads of couch-database.ts send their requests through it.
 import { hasStatus, RestartRequiredError } from '../../../core/errors.js';
-import type { Log } from '../../../core/log.js';
 import type { StatsCollector } from '../../../core/stats.js';
 import { hasTrapped } from '../../../engine/trap-guard.js';
 import { parseJsonResponse, readText } from '../../../http/body.js';
@@ -9,7 +8,6 @@ import { HttpClient } from '../../../http/client.js';
 import { Liveness } from '../../../http/liveness.js';
 import { usesBasicAuth } from '../../../http/lockout-guard.js';
 import { expectParallelRequests } from '../../../http/node-agent.js';
-import type { EarlyResults } from '../../../http/results-parser.js';
 import { Transport } from '../../../http/transport.js';
 import {
   type AdapterInit,
@@ -20,17 +18,12 @@ import {
   type RequestSettings,
 } from '../../../http/types.js';
 import { isNodeBuild, preconnect } from '../../../platform/environment.js';
-import type { HttpOrigin } from '../../../pouchdb-internals/builtin-code.js';
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import type { DatabaseInfo } from '../../../protocol/types.js';
 import type { Options } from '../../../public-types.js';
-import { hasMalformedCredentials } from '../../../util/url.js';
-import {
-  createDefaultFetch,
-  createPrivateAdapter,
-  type Endpoint,
-} from '../../common/private-adapter.js';
+import { createDefaultFetch, createPrivateAdapter } from '../../common/private-adapter.js';
 import { maxBufferBytesOf } from '../../common/read-sizer.js';
+import { Database } from '../../database.js';
 import { PartialDownloads } from '../attachments/partial-downloads.js';
 import { SharedDownloads } from '../attachments/shared-downloads.js';
 import { findBypassedCode } from './bypassed-code.js';
@@ -38,16 +31,11 @@ import { type Capabilities, capabilitiesOf } from './capabilities.js';
 import { explainError } from './explain-error.js';
 import { Identity } from './identity.js';
 import { InfoCache } from './info-cache.js';
-import { MetadataRequests } from './metadata-requests.js';
+import { type Connection, MetadataRequests } from './metadata-requests.js';
 
-export interface ServerOptions {
-  /** The app's instance. */
-  pouch: PouchInstance;
-  origin: HttpOrigin;
-  endpoint: Endpoint;
+export interface ServerOptions extends Connection {
   pluginOptions: Options;
   stats: StatsCollector;
-  log: Log;
 }
 
 /** A request whose response is JSON. */
@@ -61,42 +49,38 @@ export interface JsonRequest extends Pick<
   body?: RequestBody;
 }
 
-export class Server {
-  /** The app's instance. */
-  readonly pouch: PouchInstance;
-  /** An instance like it, whose requests pass through the plugin's client. */
+export abstract class Server extends Database {
+  readonly isRemote = true;
+  /** An instance like the app's, whose requests pass through the plugin's client. */
   readonly adapter: PouchInstance;
   /** The URL of the database, with a trailing slash and without credentials. */
   readonly baseUrl: string;
-  readonly log: Log;
   readonly capabilities: Capabilities;
-  readonly liveness: Liveness;
+  override readonly liveness: Liveness;
   readonly metadata: MetadataRequests;
-  readonly info: InfoCache;
+  readonly infoCache: InfoCache;
   readonly identity: Identity;
   readonly partialDownloads: PartialDownloads;
   readonly sharedDownloads: SharedDownloads;
+  /** Which `fetch` sends the requests, and what it supports. */
+  readonly transport: Omit<Transport, 'send'>;
+  readonly client: Omit<HttpClient, 'fetch'>;
 
   readonly #options: ServerOptions;
-  readonly #transport: Transport;
-  readonly #client: HttpClient;
   #whyUnusable: string | undefined;
-  #quorumMissCount = 0;
 
-  /** @param onInfo - Receives each result of `GET /db`. */
-  constructor(options: ServerOptions, onInfo: (info: DatabaseInfo) => void) {
+  constructor(options: ServerOptions) {
     const { pouch, origin, endpoint, pluginOptions, stats, log } = options;
     const { baseUrl } = endpoint;
+    super(pouch, log);
     this.#options = options;
-    this.pouch = pouch;
     this.baseUrl = baseUrl;
-    this.log = log;
     this.capabilities = capabilitiesOf(pouch);
     this.partialDownloads = new PartialDownloads(maxBufferBytesOf(pluginOptions));
     this.sharedDownloads = new SharedDownloads(maxBufferBytesOf(pluginOptions));
 
     const nodeFetch = isNodeBuild() ? createDefaultFetch(pouch, origin, baseUrl) : undefined;
-    this.#transport = new Transport(
+    const transport = new Transport(
       origin.options.fetch,
       nodeFetch,
       pluginOptions.transparentFetch,
@@ -104,94 +88,48 @@ export class Server {
     const sendProbe = () => this.metadata.sendProbe();
     const stallTimeoutMs = pluginOptions.stallTimeout;
     this.liveness = new Liveness({ databaseUrl: baseUrl, sendProbe, stallTimeoutMs, log });
-    this.#client = new HttpClient({
+    const client = new HttpClient({
       databaseUrl: baseUrl,
-      transport: this.#transport,
+      transport,
       stats,
       liveness: this.liveness,
       onSuccess: (url, response) => this.#onSuccess(url, response),
     });
+    this.transport = transport;
+    this.client = client;
     this.adapter = createPrivateAdapter(
       pouch,
       origin,
-      (url, init) => this.identity.earlierResponseTo(url) ?? this.#client.fetch(url, init),
+      (url, init) => this.identity.earlierResponseTo(url) ?? client.fetch(url, init),
     );
 
-    const skipsSetup = Boolean(origin.options.skip_setup);
-    const requests = new MetadataRequests(this.#client, endpoint, skipsSetup, log);
+    const requests = new MetadataRequests({ ...options, client });
+    const onInfo = (info: DatabaseInfo) => this.recordPurgeCount(info);
     this.metadata = requests;
-    this.info = new InfoCache({
-      pouch,
-      endpoint,
-      setup: origin.setup,
-      skipsSetup,
-      client: this.#client,
-      requests,
-      capabilities: this.capabilities,
-      onInfo: (info) => {
-        if (info.update_seq !== undefined) requests.recordInfo();
-        onInfo(info);
-      },
-      log,
-    });
+    this.infoCache = new InfoCache({ ...options, client, requests, onInfo });
     this.identity = new Identity({
-      pouch,
+      ...options,
       adapter: this.adapter,
-      baseUrl,
-      hasMalformedCredentials: this.#hasMalformedCredentials,
       requests,
-      info: this.info,
-      log,
+      info: this.infoCache,
     });
     preconnect(baseUrl);
   }
 
-  /** Aborts when the server is closed, or its connections are reset. */
-  get signal(): AbortSignal {
-    return this.#client.signal;
-  }
-
-  get stallTimeoutMs(): number {
-    return this.#client.stallTimeoutMs;
-  }
-
-  /** How long a request that has timed out may still deliver its response. */
-  get abortGraceMs(): number {
-    return this.#client.abortGraceMs;
-  }
-
-  /** The number of responses with status 202. See write-quorum.ts. */
-  get quorumMissCount(): number {
-    return this.#quorumMissCount;
-  }
+  // The connection
 
   /** Whether requests are known to have a password, from PouchDB or from the app's `fetch`. */
   get usesPassword(): boolean {
-    return usesBasicAuth(this.#options.endpoint.headers) || this.#client.hasSentPassword;
+    return usesBasicAuth(this.#options.endpoint.headers) || this.client.hasSentPassword;
   }
 
-  /** Whether the database has accepted the credentials, with no 401 or interruption since. */
-  get isLoggedIn(): boolean {
-    return this.#client.isLoggedIn;
-  }
-
-  /** Which `fetch` sends the requests, and what it supports. */
-  get transport(): Omit<Transport, 'send'> {
-    return this.#transport;
-  }
-
-  /** Why the plugin may no longer send its own requests. Once it is set, it stays set. */
-  get whyUnusable(): string | undefined {
+  override get whyUnusable(): string | undefined {
     this.#whyUnusable ??= hasTrapped() ? 'the engine trapped' : findBypassedCode(this.pouch);
     return this.#whyUnusable;
   }
 
-  /**
-   * Call this before each request, and before a prefetched result is used.
-   *
-   * @throws {RestartRequiredError} if the engine has trapped, or the app has replaced a method.
-   */
-  assertUsable(): void {
+  /** Call this before each request too. */
+  override assertUsable(): void {
     const reason = this.whyUnusable;
     if (reason) throw new RestartRequiredError(reason);
   }
@@ -203,19 +141,18 @@ export class Server {
 
   /** Call this before the first request, if parallel ones will follow it. */
   prepareConnections(): void {
-    if (!this.#transport.usesAppFetch) expectParallelRequests(this.baseUrl);
+    if (!this.transport.usesAppFetch) expectParallelRequests(this.baseUrl);
   }
 
-  /** Aborts all requests and forgets their results, because the network has changed. */
-  resetConnections(): void {
-    this.#client.resetConnections();
-    this.info.forget();
+  override resetConnections(): void {
+    this.client.resetConnections();
+    this.infoCache.forget();
     this.identity.forget();
   }
 
-  /** Aborts all requests. A checkpoint that is being written gets a few more seconds. */
-  close(): void {
-    this.#client.close();
+  /** A checkpoint that is being written gets a few more seconds. */
+  override close(): void {
+    this.client.close();
     this.partialDownloads.close();
     this.sharedDownloads.close();
   }
@@ -234,17 +171,11 @@ export class Server {
    */
   async requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>> {
     const { method, body, ...settings } = request;
-    const earlyResults = request.earlyResults && this.#withByteCount(request.earlyResults);
     try {
-      const response = await this.fetch(path, {
-        ...(method && { method, body }),
-        settings: { ...settings, earlyResults, isCountedByCaller: true },
-      });
+      const response = await this.fetch(path, { ...(method && { method, body }), settings });
       const text = await readText(response);
       const context = { operation: request.operation, url: this.baseUrl };
-      const json = parseJsonResponse(response, text, context);
-      this.#options.stats.recordBytesReceived(text.length);
-      return json;
+      return parseJsonResponse(response, text, context);
     } catch (error) {
       // The database may have been deleted, and may be restored before the request is retried.
       if (request.isUpload && hasStatus(error, 404)) this.liveness.recordInterruption();
@@ -252,37 +183,46 @@ export class Server {
     }
   }
 
-  /** See explain-error.ts. */
-  explainError(error: unknown): Promise<void> {
-    const { pouch, endpoint } = this.#options;
-    const transport = this.#transport;
-    const hasMalformedCredentials = this.#hasMalformedCredentials;
-    return explainError(
-      error,
-      { pouch, endpoint, transport, hasMalformedCredentials },
-      this.signal,
-    );
+  override explainError(error: unknown): Promise<void> {
+    return explainError(error, this.#options, this.transport, this.client.signal);
   }
 
-  get #hasMalformedCredentials(): boolean {
-    return hasMalformedCredentials(this.#options.origin.options.name ?? '');
+  // Information
+
+  id(): Promise<string> {
+    return this.identity.id();
+  }
+
+  override isCouchDB(): Promise<boolean> {
+    return this.identity.isCouchDB();
+  }
+
+  info(): Promise<DatabaseInfo> {
+    return this.infoCache.read();
+  }
+
+  override optionalInfo(): Promise<DatabaseInfo | undefined> {
+    return this.infoCache.readOptional();
+  }
+
+  override prefetchInfo(): void {
+    this.infoCache.prefetch();
+  }
+
+  override forgetInfo(): void {
+    this.infoCache.forget();
+  }
+
+  override ensureExists(): Promise<void> {
+    return this.infoCache.ensureExists();
   }
 
   #onSuccess(url: string, response: HttpResponse): void {
     if (!url.startsWith(this.baseUrl)) return;
-    if (response.status === 202) this.#quorumMissCount += 1;
+    this.recordStatus(response.status);
     // The login page of a proxy does not show that the database exists.
     if (isHtml(getHeader(response, 'content-type'))) return;
     this.#options.origin.setup.complete();
     if (url.startsWith(`${this.baseUrl}_bulk_get`)) this.capabilities.recordBulkGet();
-  }
-
-  /** Adds early results to the statistics, because the text of the response omits them. */
-  #withByteCount(earlyResults: EarlyResults): EarlyResults {
-    const onResults = (results: unknown[], textLength: number) => {
-      earlyResults.onResults(results, textLength);
-      this.#options.stats.recordBytesReceived(textLength);
-    };
-    return { ...earlyResults, onResults };
   }
 }

@@ -55,7 +55,7 @@ export async function copyWithStubs(
   if (target.capabilities.isDisabled('attachmentLookup')) return copies;
   try {
     const candidates = await selectCandidates(docs, target, request);
-    if (candidates.size === 0 || !(await target.identity.isCouchDB())) return copies;
+    if (candidates.size === 0 || !(await target.isCouchDB())) return copies;
     if (request.signal.aborted) return copies;
     const leaves = await fetchLeaves(Array.from(candidates.keys()), target);
     for (const [doc, attachments] of candidates) {
@@ -94,7 +94,7 @@ async function selectCandidates(
     const parent = await request.readAncestor?.({ id: doc._id, rev: parentRev });
     const inherited = parent ? sharedWith(parent, attachmentsOf(doc)) : attachmentsOf(doc);
     if (!isWorthLookup(doc, inherited)) continue;
-    const hasOneReplica = (await target.info.cached())?.cluster?.n === 1;
+    const hasOneReplica = (await target.infoCache.cached())?.cluster?.n === 1;
     const attachments = hasOneReplica ? inherited : await neverReplaced(doc, inherited, request);
     if (isWorthLookup(doc, attachments)) candidates.set(doc, attachments);
   }
