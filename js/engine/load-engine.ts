@@ -7,8 +7,8 @@ import { Log } from '../core/log.js';
 import { base64ToBytes, getTextCodecs } from '../platform/binary.js';
 import { hasWebAssembly, isNodeBuild } from '../platform/environment.js';
 import { gunzip } from '../platform/gzip.js';
-import { startTimeout } from '../platform/timers.js';
 import type { WasmSource } from '../public-types.js';
+import { resolveWithin } from '../util/async.js';
 import { isString } from '../util/guards.js';
 import { guardExports, hasTrapped } from './trap-guard.js';
 import { getWasmSource } from './wasm-source.js';
@@ -50,15 +50,9 @@ async function loadOnce(log: Log): Promise<EngineClass> {
   const source = getWasmSource() ?? (await decodeEmbeddedBytes());
   const starting = startEngine(source, log);
   const isUrl = isString(source) || source instanceof URL;
-  return isUrl ? limitDownloadWait(starting) : starting;
-}
-
-function limitDownloadWait(starting: Promise<EngineClass>): Promise<EngineClass> {
-  return new Promise((resolve, reject) => {
-    const giveUp = () => reject(new Error('the engine is still being downloaded'));
-    const timer = startTimeout(giveUp, MAX_DOWNLOAD_WAIT_MS);
-    starting.finally(() => clearTimeout(timer)).then(resolve, reject);
-  });
+  const engineClass = await (isUrl ? resolveWithin(starting, MAX_DOWNLOAD_WAIT_MS) : starting);
+  if (!engineClass) throw new Error('the engine is still being downloaded');
+  return engineClass;
 }
 
 async function startEngine(source: WasmSource, log: Log): Promise<EngineClass> {

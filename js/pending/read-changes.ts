@@ -2,11 +2,9 @@
 //
 // An edit moves a document to the end of the feed, so a reader that stops at a fixed sequence
 // misses it. The LevelDB adapters also omit a document that is edited while a page is being read.
-import { builtinReadSize } from '../core/options.js';
-import { PageQuery } from '../databases/pouch/page-query.js';
+import { createFilteredQuery } from '../databases/pouch/page-query.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import type { ReplicateOptions } from '../pouchdb-internals/members.js';
-import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { toChange } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, RevisionRef } from '../protocol/types.js';
@@ -72,12 +70,7 @@ async function readRange(
   { from, to }: { from: number; to: number },
   visit: Visitor<Change>,
 ): Promise<void> {
-  const pageQuery = new PageQuery({
-    changesOptions: toChangesOptions(options),
-    maxQueryRows: builtinReadSize(options.batch_size),
-    filter: createChangeFilter(options),
-    query: (query) => local.changes(query),
-  });
+  const pageQuery = createFilteredQuery(local, options);
   let since = from;
   do {
     const { changes, rowCount, lastSeq } = await pageQuery.read(since, PAGE_ROWS);
@@ -106,7 +99,7 @@ async function readWinners(local: PouchDatabase, visit: Visitor<RevisionRef>): P
   let start: { startkey?: string } = {};
   while (true) {
     const { rows } = await local.call(() => local.pouch.allDocs({ ...start, limit: PAGE_ROWS }));
-    await visit(rows.flatMap(({ id, value }) => (value ? [{ id, rev: value.rev }] : [])));
+    await visit(rows.map(({ id, value }) => ({ id, rev: value.rev })));
     if (rows.length < PAGE_ROWS) return;
     start = { startkey: rows[rows.length - 1]?.id };
   }

@@ -1,17 +1,15 @@
 // Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
 import { hasStatus } from '../core/errors.js';
-import { builtinReadSize } from '../core/options.js';
 import { findLoss, type LossOptions } from '../databases/checks/lost-revisions.js';
 import { hasWriteQuorum } from '../databases/checks/write-quorum.js';
 import type { Database } from '../databases/database.js';
 import { isLocal, serverOf } from '../databases/open.js';
 import { cacheServer, loadCachedServer } from '../databases/pouch/known-servers.js';
-import { PageQuery } from '../databases/pouch/page-query.js';
+import { createFilteredQuery } from '../databases/pouch/page-query.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { mayBeOutage } from '../http/error-classes.js';
 import type { DatabaseArgument, ReplicateOptions } from '../pouchdb-internals/members.js';
-import { createChangeFilter, toChangesOptions } from '../protocol/changes.js';
 import { leavesOf, leavesOfAll } from '../protocol/revisions.js';
 import type { DocLeaves, RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
@@ -235,12 +233,7 @@ export class RemoteState {
       scopeOf(pushOptions),
     ).load();
     if (records.lastSeq === 0) return [];
-    const pageQuery = new PageQuery({
-      changesOptions: toChangesOptions(pushOptions),
-      maxQueryRows: builtinReadSize(pushOptions.batch_size),
-      filter: createChangeFilter(pushOptions),
-      query: (query) => this.local.changes(query),
-    });
+    const pageQuery = createFilteredQuery(this.local, pushOptions);
     for (let rangeLength = RESTORE_SAMPLE_ROWS; ; rangeLength *= SAMPLE_RANGE_GROWTH) {
       const since = Math.max(0, records.lastSeq - rangeLength);
       const { changes } = await pageQuery.read(since, RESTORE_SAMPLE_ROWS);

@@ -54,6 +54,10 @@ export class DiffShortcuts {
     this.#hints = hints;
   }
 
+  get isTargetEmpty(): boolean {
+    return this.#hints.isTargetEmpty ?? false;
+  }
+
   /** Call this at the end of the feed, when all changes but the echoes have been compared. */
   markCaughtUp(): void {
     const { uploads, echoes } = this.#hints;

@@ -136,9 +136,8 @@ export class Pipeline {
     this.#signal = signal;
     this.#isLive = isLive(context.options);
     this.#processedSeq = options.since;
-    const { isTargetEmpty } = hints;
     this.#downloader = context.source.createDownloader(withoutFeedShare(context), {
-      isTargetEmpty,
+      isTargetEmpty: () => this.#shortcuts.isTargetEmpty,
       batchSize: context.options.batch_size,
       defersFiles: options.defersFiles,
       checkFeed: options.checkFeed,
@@ -292,7 +291,6 @@ export class Pipeline {
       if (!this.#isLive) return;
       isCaughtUp = true;
       this.#shortcuts.markCaughtUp();
-      this.#downloader.markTargetNonEmpty();
     }
   }
 

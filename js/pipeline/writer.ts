@@ -79,7 +79,9 @@ export class DocumentWriter {
         if (!tally.isComplete) onConfirmed?.(originalsOf(writtenDocs, docs));
       };
       const tally = new WriteTally(sentDocs, { deletionIds, onResponse, onFirstFailure: onFailed });
-      const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor });
+      const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor }).catch(
+        (error: unknown) => error || new Error('The write failed without a reason'),
+      );
       calls.push({ sentDocs, tally, fatalError });
       return tally.results;
     };

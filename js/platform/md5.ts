@@ -14,9 +14,9 @@ export class Md5 {
     this.#hash.update(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
   }
 
-  /** Returns the hash in base64. No method may be called afterwards. */
+  /** Returns the hash in CouchDB's format, such as `md5-rL0Y20zC+Fzt72VPzMSk2A==`. Call it last. */
   finish(): string {
-    return btoa(String.fromCharCode(...Array.from(this.#hash.digest())));
+    return `md5-${btoa(String.fromCharCode(...Array.from(this.#hash.digest())))}`;
   }
 }
 
@@ -28,12 +28,7 @@ export async function computeDigest(data: BinaryData): Promise<string> {
     const slice = data.slice(offset, Math.min(offset + SLICE_BYTES, byteLength));
     md5.update(await readBytes(slice));
   }
-  return finishDigest(md5);
-}
-
-/** Returns the hash in CouchDB's format, such as `md5-rL0Y20zC+Fzt72VPzMSk2A==`. */
-export function finishDigest(md5: Md5): string {
-  return `md5-${md5.finish()}`;
+  return md5.finish();
 }
 
 function createNativeHash() {

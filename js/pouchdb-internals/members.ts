@@ -216,12 +216,6 @@ export interface RevisionRoot {
   ids: RevisionNode;
 }
 
-export interface AllDocsRow {
-  id: string;
-  /** Absent if a requested key does not exist. */
-  value?: { rev: string; deleted?: boolean };
-}
-
 export interface ActiveTaskEntry {
   name: string;
   total_items?: number;
@@ -251,10 +245,9 @@ export interface PouchInstance extends EventEmitter, WrappableMethods {
   revsDiff(request: RevsDiffRequest): Promise<RevsDiff>;
   getAttachment(id: string, name: string, options: { rev: string }): Promise<BinaryData>;
   allDocs(options: {
-    keys?: string[];
     startkey?: string;
     limit?: number;
-  }): Promise<{ rows: AllDocsRow[] }>;
+  }): Promise<{ rows: { id: string; value: { rev: string } }[] }>;
   /** Only on remote databases. Sends a request to a path below the database's URL. */
   fetch?: (path: string, init: Partial<AdapterInit>) => Promise<HttpResponse>;
 

@@ -1,7 +1,7 @@
 // Validates `_bulk_get` responses, and matches their results to the requested revisions.
 // See https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-get
-import { isMissingRevision } from '../core/errors.js';
-import { getProperty, getString, isArray, isArrayOf, isRecord, isString } from '../util/guards.js';
+import { badShapeError, isMissingRevision, type RequestContext } from '../core/errors.js';
+import { getProperty, getString, isArrayOf, isRecord, isString } from '../util/guards.js';
 import { descendsFrom } from './revisions.js';
 import type { BulkGetResult, BulkGetRow, Doc, RevisionRef } from './types.js';
 
@@ -31,29 +31,23 @@ export function docsOf(rows: readonly BulkGetRow[]): Doc[] {
   return rows.map(({ ok }) => ok).filter((doc): doc is Doc => Boolean(doc));
 }
 
-/** A result whose `id` may be absent: in a multipart response, an error names only the revision. */
-export interface RawBulkGetResult {
-  id?: string;
-  docs: BulkGetRow[];
-}
-
-export function isRawBulkGetResult(value: unknown): value is RawBulkGetResult {
-  return isArrayOf(getProperty(value, 'docs'), isBulkGetRow) && !getProperty(value, 'error');
-}
-
 export function isBulkGetResult(value: unknown): value is BulkGetResult {
-  return isRawBulkGetResult(value) && isString(value.id);
+  return (
+    isRecord(value) && isString(value.id) && isArrayOf(value.docs, isBulkGetRow) && !value.error
+  );
 }
 
 /**
- * Returns the `results` of a response body.
+ * Returns the `results` of a response.
  *
- * @throws {TypeError} if the body does not have the shape of a `_bulk_get` response.
+ * @throws {FastSyncError} if they are invalid, or one holds another document than it names.
  */
-export function parseBulkGetResults(body: unknown): RawBulkGetResult[] {
+export function parseBulkGetResults(body: unknown, context: RequestContext): BulkGetResult[] {
   const results = getProperty(body, 'results');
-  if (!isArray(results)) throw new TypeError('the response has no `results`');
-  if (!results.every(isRawBulkGetResult)) throw new TypeError('the response has an invalid result');
+  if (getProperty(body, 'error') || !isArrayOf(results, isBulkGetResult))
+    throw badShapeError(context, 'the response has no valid `results`');
+  const wrong = results.find(({ id, docs }) => docs.some(({ ok }) => ok && ok._id !== id));
+  if (wrong) throw badShapeError(context, `the result for ${wrong.id} holds another document`);
   return results;
 }
 

@@ -59,9 +59,4 @@ export class RevisionSet {
     if (others.length > 0) this.#revisionsById.set(id, others);
     else this.#revisionsById.delete(id);
   }
-
-  clear(): void {
-    this.#revisionsById.clear();
-    this.#size = 0;
-  }
 }

@@ -3,7 +3,8 @@
 // That is needed if a wrapper of `db.changes()` withholds or delays events. The built-in replicator
 // accepts an event for as long as it runs, which is much longer than the plugin would. The plugin
 // cannot tell a late event from one that never comes, so it could only lose a document or expose it.
-import type { BuiltinReplication, ReplicateOptions } from '../pouchdb-internals/members.js';
+import type { BuiltinReplication } from '../pouchdb-internals/members.js';
+import { withoutUndefined } from '../util/clone.js';
 import type { Direction } from './direction.js';
 import type { Counters, ReplicationResult } from './state-machine.js';
 
@@ -29,7 +30,9 @@ export async function fallBackToBuiltin(options: BuiltinFallbackOptions): Promis
   replication.setCancelHandler(() => {});
   await checkpointWritten;
 
-  const builtin = hooks.startBuiltinReplicator(toBuiltinOptions(context.options));
+  // `since` has been stored as the checkpoint. PouchDB checks some options with `in`.
+  const builtinOptions = withoutUndefined({ ...context.options, since: undefined });
+  const builtin = hooks.startBuiltinReplicator(builtinOptions);
   forwardEvents(builtin, direction, counters);
   replication.setCancelHandler(() => builtin.cancel());
   if (replication.cancelled) builtin.cancel();
@@ -42,14 +45,6 @@ function warnOnce({ context: { source, log } }: Direction): void {
   log.warnAboutSetup(
     "PouchDB's built-in replicator continues, because a wrapper of db.changes() withholds or " +
       'delays `change` events. Emit each event before the result, or remove its row from the result.',
-  );
-}
-
-/** `since` has been stored as the checkpoint. PouchDB checks some options with `in`. */
-function toBuiltinOptions(options: ReplicateOptions): ReplicateOptions {
-  const entries = Object.entries(options);
-  return Object.fromEntries(
-    entries.filter(([name, value]) => name !== 'since' && value !== undefined),
   );
 }
 

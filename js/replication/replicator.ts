@@ -18,17 +18,16 @@ import {
   markAsNetworkError,
 } from '../http/error-classes.js';
 import type { FailureClock, Work } from '../http/failure-clock.js';
-import { MAX_RETRY_DELAY_MS, retryDelay } from '../http/retry.js';
 import { retryAfterOf } from '../http/retry-after.js';
+import { MAX_RETRY_DELAY_MS, retryDelay } from '../http/retry.js';
 import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.js';
-import { isStorageFailure } from '../pouchdb-internals/adapters/idb-recovery.js';
 import { isLive } from '../pouchdb-internals/members.js';
 import { formatSeq } from '../protocol/sequences.js';
 import { createAbortController, Notifier, resolveWithin, sleep } from '../util/async.js';
 import { isRecord } from '../util/guards.js';
 import { canonicalUrl } from '../util/url.js';
-import type { Attempt } from './attempt.js';
 import { AttemptStartup } from './attempt-startup.js';
+import type { Attempt } from './attempt.js';
 import { fallBackToBuiltin } from './builtin-fallback.js';
 import { RollbackError } from './checkpoints/restore-detector.js';
 import { Direction, type DirectionOptions } from './direction.js';
@@ -313,7 +312,7 @@ export class Replicator {
     const { source, target, hasBuiltinLimits, log } = this.#direction.context;
     if (!source.whyUnusable && !target.whyUnusable) {
       const remotes = [source, target].filter(isPlainRemote);
-      if (remotes.length === 0 || hasBuiltinLimits || isStorageFailure(error)) return false;
+      if (remotes.length === 0 || hasBuiltinLimits) return false;
       const mayBeThrottled = this.#mayBeThrottled(error);
       if (!mayBeThrottled && !this.#attempt?.hasBacklog) return false;
       if (mayBeThrottled) for (const remote of remotes) remote.slowDown();

@@ -42,16 +42,7 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
 
 /** Resolves after `delayMs`, or as soon as `signal` aborts. Never rejects. */
 export function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
-  if (signal?.aborted) return Promise.resolve();
-  return new Promise((resolve) => {
-    const finish = () => {
-      clearTimeout(timer);
-      signal?.removeEventListener('abort', finish);
-      resolve();
-    };
-    const timer = startTimeout(finish, delayMs);
-    signal?.addEventListener('abort', finish);
-  });
+  return new Notifier().wait(signal, delayMs);
 }
 
 /**
@@ -83,17 +74,17 @@ export class Notifier {
   readonly #waiters = new Set<() => void>();
 
   /** Resolves at the next {@link notifyAll}, after `timeoutMs`, or when `signal` aborts. */
-  wait(signal: AbortSignal, timeoutMs?: number): Promise<void> {
-    if (signal.aborted) return Promise.resolve();
+  wait(signal: AbortSignal | undefined, timeoutMs?: number): Promise<void> {
+    if (signal?.aborted) return Promise.resolve();
     return new Promise((resolve) => {
       const finish = () => {
         clearTimeout(timer);
-        signal.removeEventListener('abort', finish);
+        signal?.removeEventListener('abort', finish);
         this.#waiters.delete(finish);
         resolve();
       };
       const timer = timeoutMs === undefined ? undefined : startTimeout(finish, timeoutMs);
-      signal.addEventListener('abort', finish);
+      signal?.addEventListener('abort', finish);
       this.#waiters.add(finish);
     });
   }

@@ -5,8 +5,8 @@ import type { DiffResult } from '../../protocol/diff-result.js';
 import type { Change, Doc, DocLeaves, RevisionRef } from '../../protocol/types.js';
 
 export interface DownloaderOptions {
-  /** Nothing was ever written to the target, so it is not searched for attachments. */
-  isTargetEmpty?: boolean;
+  /** While this returns true, the target is not searched for attachments. */
+  isTargetEmpty?: () => boolean;
   /** The app's `batch_size`. The planner chooses its own sizes. */
   batchSize?: number;
   /** Report documents with large files as `deferred`. This and the next two need the planner. */
@@ -34,8 +34,6 @@ export interface Downloader {
    * @param refresh - Only for a local source.
    */
   enqueue(revisions: readonly RevisionRef[], refresh?: Refresh): FetchJob;
-  /** From now on, attachments are looked up on the target before they are downloaded. */
-  markTargetNonEmpty(): void;
   /** Downloads the attachment data that the target has lost, and returns whether there was any. */
   restoreAttachments(docs: Doc[]): Promise<boolean>;
 }

@@ -28,5 +28,5 @@ export interface WriteRequest {
   readAncestor?: (revision: RevisionRef) => Promise<Doc | undefined>;
 }
 
-/** Writes the unsent documents of a tally. Returns the error that has ended it early, if any. */
-export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<unknown>;
+/** Writes the unsent documents of a tally. Rejects if that ends early. */
+export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<void>;

@@ -25,7 +25,7 @@ import { lookUp, postOnce } from './post-once.js';
 import { createServerDiff, postRevsDiff } from './revs-diff.js';
 import { Server } from './server/server.js';
 import { findLargeUploads } from './upload/large-uploads.js';
-import { Uploader } from './upload/uploader.js';
+import { createUploadFunction } from './upload/uploader.js';
 
 export class CouchDatabase extends Server {
   // As a source
@@ -73,8 +73,7 @@ export class CouchDatabase extends Server {
   }
 
   createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction {
-    const uploader = new Uploader(this, settings, diff);
-    return (tally, request) => uploader.upload(tally, request);
+    return createUploadFunction(this, settings, diff);
   }
 
   override async probeQuorum(docs: NewDoc[]): Promise<void> {

@@ -35,6 +35,8 @@ export class PlannedRequest<Item = unknown> {
   readonly items: Item[];
   /** Aborts when the job ends. */
   readonly signal: AbortSignal;
+  /** For the steps of this request. */
+  readonly engine: Pick<Engine, 'queryOf' | 'readMultipart'>;
   readonly #parts: PlannedRequestParts<Item>;
   #keptBytes = 0;
 
@@ -42,6 +44,7 @@ export class PlannedRequest<Item = unknown> {
     this.plan = parts.plan;
     this.items = Array.from(parts.indexes.keys());
     this.signal = parts.signal;
+    this.engine = parts.engine;
     this.#parts = parts;
   }
 
@@ -68,30 +71,15 @@ export class PlannedRequest<Item = unknown> {
     return { callNativeFetch: this.#parts.fetch };
   }
 
-  /** Like `Server.requestJson`, with the planner's timeout. */
-  requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>> {
-    const settings = { timeoutMs: this.plan.timeoutMs, ...this.announce(path, request.method) };
-    return this.#parts.server.requestJson(path, { ...settings, ...request });
-  }
-
-  /** Like {@link requestJson}, for a POST whose body is JSON. */
+  /** Like `Server.requestJson`, for a POST whose body is JSON, with the planner's timeout. */
   postJson(
     path: string,
     body: RequestBody,
     request: JsonRequest,
   ): Promise<Record<string, unknown>> {
     const headers = { ...JSON_HEADERS, ...request.headers };
-    return this.requestJson(path, { ...request, method: 'POST', body, headers });
-  }
-
-  /** Returns the query, without the `?`, for a lookup that is a step of this request. */
-  queryOf(lookup: Lookup): string {
-    return this.#parts.engine.queryOf(lookup);
-  }
-
-  /** @throws What `host` throws, or a string if the response is malformed. */
-  readMultipart(host: MultipartHost, contentType: string): Promise<void> {
-    return this.#parts.engine.readMultipart(host, contentType);
+    const settings = { timeoutMs: this.plan.timeoutMs, ...this.announce(path, 'POST'), ...request };
+    return this.#parts.server.requestJson(path, { ...settings, method: 'POST', body, headers });
   }
 
   /**

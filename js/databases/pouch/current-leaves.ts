@@ -5,16 +5,15 @@
 // Unlike in PouchDB, a new leaf has to pass the filter, because the edit may have made it private.
 // And all new leaves of the document are added, so that a resolved conflict is not sent in halves.
 import pMap from 'p-map';
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { matchByDocument } from '../../protocol/bulk-get-results.js';
-import { createChangeFilter, toChangesOptions } from '../../protocol/changes.js';
+import { createChangeFilter } from '../../protocol/changes.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { groupRevisions, leavesOf, leavesOfAll, revisionOf } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { DocLeaves, RevisionRef } from '../../protocol/types.js';
 import type { FetchResult, RefreshOptions, Undelivered } from '../common/downloader.js';
 import { mergeResults, missingOf, toResult } from '../common/fetch-results.js';
-import { PageQuery } from './page-query.js';
+import { createFilteredQuery } from './page-query.js';
 import { MAX_CONCURRENT_TREE_READS, type PouchSource } from './pouch-source.js';
 
 /** Reads of a leaf that is replaced again each time. */
@@ -119,12 +118,11 @@ export class CurrentLeaves {
     const ids = new Set(leaves.map(({ id }) => id));
     const passesFilter = createChangeFilter(options);
     // With `doc_ids`, PouchDB would ignore a selector or a named filter (pouchdb-changes-filter).
-    const pageQuery = new PageQuery({
-      changesOptions: toChangesOptions(options),
-      maxQueryRows: BUILTIN_BATCH_SIZE,
-      filter: (change) => ids.has(change.id) && passesFilter(change),
-      query: (query) => source.changes(query),
-    });
+    const pageQuery = createFilteredQuery(
+      source,
+      options,
+      (row) => ids.has(row.id) && passesFilter(row),
+    );
     const page = await pageQuery.read(Math.max(startSeq, firstSeq), Infinity);
     const listed = new RevisionSet(page.changes.flatMap(leavesOf));
     return leaves.filter((leaf) => listed.has(leaf));

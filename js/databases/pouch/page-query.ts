@@ -1,11 +1,22 @@
 // Reads a page of `db.changes()` with several small queries, and filters the rows of each one
 // before it makes the next. A query cannot be cut off, and holds the bodies of all its rows: with
 // `include_docs`, and in the `idb` adapter even without.
-import type { ChangesQuery, ChangesResult } from '../../pouchdb-internals/members.js';
-import { type ChangesOptions, includesDocs } from '../../protocol/changes.js';
+import { builtinReadSize } from '../../core/options.js';
+import type {
+  ChangesQuery,
+  ChangesResult,
+  ReplicateOptions,
+} from '../../pouchdb-internals/members.js';
+import {
+  type ChangesOptions,
+  createChangeFilter,
+  includesDocs,
+  toChangesOptions,
+} from '../../protocol/changes.js';
 import type { FeedRow, Seq } from '../../protocol/types.js';
 import { totalJsonLength } from '../../util/json.js';
 import { ReadSizer } from '../common/read-sizer.js';
+import type { PouchSource } from './pouch-source.js';
 
 /** The target size of a query with bodies. It fits a full query of ordinary documents. */
 const TARGET_QUERY_BYTES = 1_000_000;
@@ -73,4 +84,18 @@ export class PageQuery {
     }
     return page;
   }
+}
+
+/** Returns a query with the filter and the limits of a replication. */
+export function createFilteredQuery(
+  source: PouchSource,
+  options: ReplicateOptions,
+  filter: PageQueryOptions['filter'] = createChangeFilter(options),
+): PageQuery {
+  return new PageQuery({
+    changesOptions: toChangesOptions(options),
+    maxQueryRows: builtinReadSize(options.batch_size),
+    filter,
+    query: (query) => source.changes(query),
+  });
 }

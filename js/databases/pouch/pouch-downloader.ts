@@ -43,10 +43,10 @@ export class PouchDownloader implements Downloader {
   /** PouchDB requests all attachments of a batch at once. */
   readonly #limitDocs: LimitFunction;
   readonly #limitAttachments: LimitFunction;
-  #isTargetEmpty: boolean;
+  readonly #isTargetEmpty: () => boolean;
 
   constructor(context: PouchContext, options: DownloaderOptions) {
-    const { isTargetEmpty = false, batchSize, signal } = options;
+    const { isTargetEmpty = () => false, batchSize, signal } = options;
     const { source, pluginOptions } = context;
     const defaultConcurrency = source.isRemote ? Infinity : DEFAULT_CONCURRENCY;
     const readsWholeBatches = source.isRemote && isLargeBatchSize(batchSize);
@@ -74,11 +74,9 @@ export class PouchDownloader implements Downloader {
 
   /** Replaces the stubs with data, in place. The result keeps the order of the documents. */
   addAttachments(docs: Doc[]): Promise<FetchResult> {
-    return this.#complete(docs, { mayReuse: this.#mayReuseAttachments });
-  }
-
-  markTargetNonEmpty(): void {
-    this.#isTargetEmpty = false;
+    const { source, target } = this.#context;
+    const mayReuse = source.isRemote && !target.isRemote && !this.#isTargetEmpty();
+    return this.#complete(docs, { mayReuse });
   }
 
   restoreAttachments(docs: Doc[]): Promise<boolean> {
@@ -86,11 +84,6 @@ export class PouchDownloader implements Downloader {
       const result = await this.#complete([doc], { mayReuse: false });
       return result.docs[0];
     });
-  }
-
-  get #mayReuseAttachments(): boolean {
-    const { source, target } = this.#context;
-    return source.isRemote && !target.isRemote && !this.#isTargetEmpty;
   }
 
   async #complete(docs: Doc[], { mayReuse }: { mayReuse: boolean }): Promise<FetchResult> {

@@ -53,13 +53,8 @@ export function createPouchWrite(
     };
     const onFailure = (leaves: WholeDocument, error: unknown) => tally.recordFailure(leaves, error);
     const queue = tally.unsent;
-    try {
-      while (queue.length > 0)
-        await isolateFailures(queue.splice(0, docsPerCall), { run, onFailure });
-      return undefined;
-    } catch (error) {
-      return error || new Error('The write failed without a reason');
-    }
+    while (queue.length > 0)
+      await isolateFailures(queue.splice(0, docsPerCall), { run, onFailure });
   };
 }
 

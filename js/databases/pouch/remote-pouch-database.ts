@@ -1,12 +1,6 @@
 // A server on the plain route. PouchDB's methods send the requests, and one that fails ends the
 // attempt. Its HTTP adapter passes on any JSON with a successful status, so results are validated.
-import {
-  badShapeError,
-  hideMisparsedUrl,
-  messageOf,
-  type RequestContext,
-  throwIfSet,
-} from '../../core/errors.js';
+import { hideMisparsedUrl, messageOf, type RequestContext, throwIfSet } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import {
@@ -24,7 +18,7 @@ import {
   withWrappers,
 } from '../../pouchdb-internals/wrappers.js';
 import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
-import { docsOf, isBulkGetResult } from '../../protocol/bulk-get-results.js';
+import { parseBulkGetResults } from '../../protocol/bulk-get-results.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import { parseRevsDiff } from '../../protocol/revs-diff.js';
 import type {
@@ -39,7 +33,7 @@ import type {
 } from '../../protocol/types.js';
 import { fromCallback, Notifier, resolveWithin, sleep, throwIfAborted } from '../../util/async.js';
 import { clone } from '../../util/clone.js';
-import { getProperty, isArrayOf, isRecord, isString } from '../../util/guards.js';
+import { getProperty, isRecord, isString } from '../../util/guards.js';
 import { totalJsonLength } from '../../util/json.js';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.js';
 import { createObservedAdapter } from '../common/private-adapter.js';
@@ -184,18 +178,13 @@ export class RemotePouchDatabase extends PouchDatabase {
 
   override createWrite({ options }: TransferSettings): WriteFunction {
     return async (tally, { signal }) => {
-      try {
-        for (const upload of splitIntoUploads(tally.unsent, options.batch_size)) {
-          throwIfAborted(signal);
-          const docs = upload.filter((leaves) => tally.maySend(leaves)).flat();
-          if (docs.length === 0) continue;
-          if (this.#adapter && this.isUnmodified('bulkDocs'))
-            await this.#upload(this.#adapter, docs, tally);
-          else tally.recordResponse(docs, await this.bulkDocsUnwrapped(docs, options));
-        }
-        return undefined;
-      } catch (error) {
-        return error || new Error('The write failed without a reason');
+      for (const upload of splitIntoUploads(tally.unsent, options.batch_size)) {
+        throwIfAborted(signal);
+        const docs = upload.filter((leaves) => tally.maySend(leaves)).flat();
+        if (docs.length === 0) continue;
+        if (this.#adapter && this.isUnmodified('bulkDocs'))
+          await this.#upload(this.#adapter, docs, tally);
+        else tally.recordResponse(docs, await this.bulkDocsUnwrapped(docs, options));
       }
     };
   }
@@ -240,14 +229,7 @@ export class RemotePouchDatabase extends PouchDatabase {
   }
 
   #validate(response: unknown): void {
-    const results = getProperty(response, 'error') ? undefined : getProperty(response, 'results');
-    const invalid = (reason: string) =>
-      badShapeError(this.#contextOf('Fetching documents'), reason);
-    if (!isArrayOf(results, isBulkGetResult)) throw invalid('the response has no valid `results`');
-    for (const { id, docs: rows } of results) {
-      if (docsOf(rows).some(({ _id }) => _id !== id))
-        throw invalid(`the result for ${id} holds another document`);
-    }
+    const results = parseBulkGetResults(response, this.#contextOf('Fetching documents'));
     // Without `_bulk_get`, PouchDB calls `get`, and returns its error, which has a `docId`, as a row.
     const errors = results.flatMap(({ docs }) => docs.map(({ error }): unknown => error));
     const requestErrors = errors.filter((error) => getProperty(error, 'docId'));

@@ -1,15 +1,17 @@
 // Reads documents with attachment stubs ahead of the writer, with one `bulkGet` at a time.
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
+import { matchByDocument } from '../../protocol/bulk-get-results.js';
 import { leavesOfAll } from '../../protocol/revisions.js';
-import type { DocLeaves } from '../../protocol/types.js';
+import type { DocLeaves, RevisionRef } from '../../protocol/types.js';
 import { Notifier, throwIfAborted } from '../../util/async.js';
 import { totalJsonLength } from '../../util/json.js';
 import { flatMap } from '../../util/lists.js';
 import { type RevisionRead, toResult } from '../common/fetch-results.js';
 import { ReadSizer } from '../common/read-sizer.js';
 import type { ReadResult } from './fetch-job.js';
+import { isolateFailures } from './isolate-failures.js';
 import type { PouchSource } from './pouch-source.js';
-import { readOutcomes } from './read-outcomes.js';
 
 /**
  * The documents in the first and in the largest call, and the share of the buffer that a call aims
@@ -112,7 +114,9 @@ export class RevisionQueue {
     if (batch.length === 0) this.#unread.shift();
     const revisions = leavesOfAll(documents);
     const builtinCount = this.#readsWholeBatches ? revisions.length : BUILTIN_BATCH_SIZE;
-    const allReads = await readOutcomes(this.#source, revisions, this.#signal, builtinCount);
+    const allReads = await (this.#source.isRemote
+      ? this.#readRemote(revisions, builtinCount)
+      : this.#readLocal(revisions));
     let totalBytes = 0;
     for (const { leaves } of documents) {
       const reads = allReads.splice(0, leaves.length);
@@ -123,5 +127,43 @@ export class RevisionQueue {
     this.#bufferedBytes += totalBytes;
     this.#sizer.record(documents.length, totalBytes);
     this.#updated.notifyAll();
+  }
+
+  /** Returns one outcome for each revision, in order. It only throws if all of them fail. */
+  async #readLocal(revisions: RevisionRef[]): Promise<RevisionRead[]> {
+    const reads: RevisionRead[] = [];
+    await isolateFailures(revisions, {
+      run: async (part) => reads.push(...(await this.#readOnce(part))),
+      onFailure: (revision, error) => reads.push({ revision, outcome: { type: 'error', error } }),
+    });
+    return reads;
+  }
+
+  /**
+   * A gateway may limit the number of results, so an omission only counts for a single revision.
+   *
+   * @param builtinCount - How many revisions PouchDB's replicator would request at once.
+   */
+  async #readRemote(revisions: RevisionRef[], builtinCount: number): Promise<RevisionRead[]> {
+    const reads = await this.#readOnce(revisions);
+    // If the app's own `bulkGet` omits a revision from a call of the usual size, that is on purpose.
+    const maxCredibleCount = isBuiltinMethod(this.#source.pouch, 'bulkGet') ? 1 : builtinCount;
+    if (revisions.length <= maxCredibleCount) return reads;
+
+    const omitted = reads.filter(({ outcome }) => outcome.type === 'omitted');
+    const confirmed = new Map<RevisionRef, RevisionRead>();
+    const halfCount = Math.ceil(omitted.length / 2);
+    while (omitted.length > 0) {
+      const half = omitted.splice(0, halfCount).map(({ revision }) => revision);
+      for (const read of await this.#readRemote(half, builtinCount))
+        confirmed.set(read.revision, read);
+    }
+    return reads.map((read) => confirmed.get(read.revision) ?? read);
+  }
+
+  async #readOnce(revisions: RevisionRef[]): Promise<RevisionRead[]> {
+    throwIfAborted(this.#signal);
+    const outcomeOf = matchByDocument(await this.#source.readRevisions(revisions), revisions);
+    return revisions.map((revision) => ({ revision, outcome: outcomeOf(revision) }));
   }
 }

@@ -26,19 +26,8 @@ const STORAGE_FULL_PATTERN = /quota|disk is full|ENOSPC/i;
 const DATABASE_CLOSED_PATTERN =
   /InvalidStateError|connection (is closing|was closed)|database is not open|version change transaction|deleted while open/i;
 
-const STORAGE_ERROR_CODES: ErrorCode[] = [
-  'fast_sync_storage_full',
-  'fast_sync_database_closed',
-  'fast_sync_database_silent',
-];
-
 /** For each instance that is being reopened, a promise of the error, or of `undefined`. */
 const reopenings = new WeakMap<PouchInstance, Promise<unknown>>();
-
-/** Whether the local database has failed as a whole, so that no other request would help. */
-export function isStorageFailure(error: unknown): boolean {
-  return STORAGE_ERROR_CODES.some((code) => code === inspectError(error).code);
-}
 
 /** Returns a promise if `db` is being reopened. The promise never rejects. */
 export function runningReopen(db: PouchInstance): Promise<unknown> | undefined {

@@ -11,7 +11,7 @@ import {
 } from '../../../platform/binary.js';
 import { isNodeBuild } from '../../../platform/environment.js';
 import { gunzip } from '../../../platform/gzip.js';
-import { finishDigest, Md5 } from '../../../platform/md5.js';
+import { Md5 } from '../../../platform/md5.js';
 import type { Attachment } from '../../../protocol/types.js';
 import { findMismatch, type ReceivedData } from './integrity.js';
 
@@ -64,7 +64,7 @@ export class AttachmentBuffer {
 
   /** Returns the bytes as they have arrived, and their digest. It can only be called once. */
   finish(contentType: string | undefined): { data: BinaryData; digest: string } {
-    return { data: concatBinary(this.#contents(), contentType), digest: finishDigest(this.#md5) };
+    return { data: concatBinary(this.#contents(), contentType), digest: this.#md5.finish() };
   }
 
   /**

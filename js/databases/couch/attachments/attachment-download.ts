@@ -22,7 +22,7 @@ import {
 } from '../../../http/types.js';
 import { type BinaryData, byteLengthOf } from '../../../platform/binary.js';
 import { computeDigest } from '../../../platform/md5.js';
-import { isDoc, isRawBulkGetResult } from '../../../protocol/bulk-get-results.js';
+import { isBulkGetResult, isDoc } from '../../../protocol/bulk-get-results.js';
 import {
   attachmentPath,
   documentPath,
@@ -235,7 +235,7 @@ export class AttachmentDownload {
   }
 
   async #readAttachments(lookup: Lookup, cacheBuster = ''): Promise<Doc['_attachments']> {
-    const query = this.#options.planned.queryOf(lookup);
+    const query = this.#options.planned.engine.queryOf(lookup);
     const { _id: id, _rev: rev } = this.#doc;
     const row = hasSafeDocumentPath(id)
       ? await this.#getRevision(query, cacheBuster)
@@ -268,7 +268,7 @@ export class AttachmentDownload {
       body,
     });
     const [result] = isArray(results) ? results : [];
-    return isRawBulkGetResult(result) ? (result.docs[0] ?? {}) : {};
+    return isBulkGetResult(result) ? (result.docs[0] ?? {}) : {};
   }
 
   #requestJson(path: string, init: Partial<AdapterInit>): Promise<Record<string, unknown>> {

@@ -89,8 +89,9 @@ export class BulkAttachmentRequest {
       },
     };
     try {
-      await this.#context.planned.readMultipart(host, contentType);
+      await this.#context.planned.engine.readMultipart(host, contentType);
     } catch (error) {
+      // The engine throws a string if the response is malformed.
       throw isString(error) ? new InvalidPartError(error) : error;
     } finally {
       await Promise.all(decodings);

@@ -10,7 +10,7 @@ import {
   byteLengthOf,
   concatBinary,
 } from '../../../platform/binary.js';
-import { finishDigest, Md5 } from '../../../platform/md5.js';
+import { Md5 } from '../../../platform/md5.js';
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import type { Attachment } from '../../../protocol/types.js';
 import { whenSettled } from '../../../util/async.js';
@@ -109,14 +109,6 @@ class IntegrityChecker {
       return first;
     }
     log.warn('An attachment does not match its stub; downloading it again');
-    return this.#compareDownloads(stub, first, downloadAgain);
-  }
-
-  async #compareDownloads(
-    stub: Attachment,
-    first: ReceivedData,
-    downloadAgain: (previous: ReceivedData) => Promise<ReceivedData>,
-  ): Promise<ReceivedData | undefined> {
     const earlierDownloads: ReceivedData[] = [];
     let latest = first;
     while (latest.mismatch) {
@@ -183,7 +175,7 @@ export function receiveBase64(base64: string, stub: Attachment): ReceivedData {
   const bytes = base64ToBytes(base64);
   const md5 = new Md5();
   md5.update(bytes);
-  const digest = finishDigest(md5);
+  const digest = md5.finish();
   const mismatch = findMismatch(stub, { byteLength: bytes.length, digest }, Boolean(stub.encoding));
   return { data: concatBinary([bytes], stub.content_type), digest, mismatch };
 }

@@ -49,14 +49,12 @@ type Request = PlannedRequest<DocumentDownload>;
 export class CouchDownloader implements Downloader {
   readonly #context: Context;
   readonly #options: DownloaderOptions;
-  #isTargetEmpty: boolean;
   /** Is opened for the first revisions. By then, responses have shown what the server supports. */
   #job: Promise<Job<DocumentDownload>> | undefined;
 
   constructor(context: Context, options: DownloaderOptions) {
     this.#context = context;
     this.#options = options;
-    this.#isTargetEmpty = options.isTargetEmpty ?? false;
   }
 
   enqueue(revisions: readonly RevisionRef[]): FetchJob {
@@ -80,10 +78,6 @@ export class CouchDownloader implements Downloader {
         return result;
       },
     };
-  }
-
-  markTargetNonEmpty(): void {
-    this.#isTargetEmpty = false;
   }
 
   restoreAttachments(docs: Doc[]): Promise<boolean> {
@@ -136,7 +130,7 @@ export class CouchDownloader implements Downloader {
     if (!source.identity.hasCouchDBFeed) return source.infoCache.cached();
     if (docCount <= BUILTIN_BATCH_SIZE) return source.infoCache.latest;
     // The CORS preflight fits into that wait.
-    if (this.#isTargetEmpty && !source.infoCache.latest) primePreflight(source);
+    if (this.#options.isTargetEmpty?.() && !source.infoCache.latest) primePreflight(source);
     return source.infoCache.cached();
   }
 
@@ -207,7 +201,7 @@ export class CouchDownloader implements Downloader {
     const incomplete = downloads.filter(
       ({ isRead, lacksAttachments }) => isRead && lacksAttachments,
     );
-    if (!target.isRemote && !this.#isTargetEmpty) {
+    if (!target.isRemote && !this.#options.isTargetEmpty?.()) {
       const lookUp = (download: DocumentDownload) => download.lookUpIn(target);
       await pMap(incomplete, lookUp, { concurrency: MAX_CONCURRENT_LOOKUPS });
     }

@@ -9,7 +9,7 @@ import {
 import { ACCEPT_JSON } from '../../../http/types.js';
 import type { Method } from '../../../pouchdb-internals/members.js';
 import { bulkGetWithHistories, isWrapped } from '../../../pouchdb-internals/wrappers.js';
-import { isBulkGetResult } from '../../../protocol/bulk-get-results.js';
+import { isBulkGetResult, parseBulkGetResults } from '../../../protocol/bulk-get-results.js';
 import { documentPath, hasSafeDocumentPath } from '../../../protocol/paths.js';
 import { generationOf } from '../../../protocol/revisions.js';
 import type { BulkGetEntry, BulkGetResult, RevisionRef } from '../../../protocol/types.js';
@@ -59,7 +59,7 @@ async function send(revisions: RevisionRef[], options: ReadOptions): Promise<voi
   const { bulkGetPath, method } = options.planned.plan;
   const context = { operation: OPERATION, url: options.source.baseUrl };
   const onPart = (part: ResultsPart) => {
-    validateDocs(part.results, context);
+    validateDocs(part, context);
     // Whatever else one replica says is not final.
     const results = method === 'readOneReplica' ? part.results.filter(hasDocs) : part.results;
     options.onPart({ ...part, results });
@@ -97,15 +97,10 @@ async function getOpenRevs(
   throw requestError(request.context, reason, { code: 'fast_sync_status', status: 404 });
 }
 
-function validateDocs(results: BulkGetResult[], context: RequestContext): void {
-  for (const { id, docs: rows } of results) {
-    for (const { ok: doc } of rows) {
-      if (!doc) continue;
-      if (doc._id !== id)
-        throw badShapeError(context, `the result for ${id} holds another document`);
-      if (!doc._revisions && generationOf(doc._rev) !== 1)
-        throw badShapeError(context, `${id} has no \`_revisions\``);
-    }
+function validateDocs(part: ResultsPart, context: RequestContext): void {
+  for (const { id, docs } of parseBulkGetResults(part, context)) {
+    if (docs.some(({ ok }) => ok && !ok._revisions && generationOf(ok._rev) !== 1))
+      throw badShapeError(context, `${id} has no \`_revisions\``);
   }
 }
 

@@ -147,7 +147,8 @@ async function fetchLeaves(docs: Doc[], target: Server): Promise<Doc[]> {
     operation: OPERATION,
     timeoutMs: LOOKUP_TIMEOUT_MS,
   });
-  return parseBulkGetResults(response).flatMap((result) => docsOf(result.docs));
+  const context = { operation: OPERATION, url: target.baseUrl };
+  return parseBulkGetResults(response, context).flatMap((result) => docsOf(result.docs));
 }
 
 /** Whether `leaf` is an ancestor of `doc`, and has the part of its history that a copy leaves out. */

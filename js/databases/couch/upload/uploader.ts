@@ -10,7 +10,7 @@ import { retryAfterOf } from '../../../http/retry-after.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
 import type { DiffFunction } from '../../../protocol/diff-result.js';
 import type { BulkDocsResult, Doc, WholeDocument } from '../../../protocol/types.js';
-import type { TransferSettings, WriteRequest } from '../../common/transfer.js';
+import type { TransferSettings, WriteFunction, WriteRequest } from '../../common/transfer.js';
 import type { WriteTally } from '../../common/write-tally.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
@@ -27,71 +27,55 @@ class OutdatedJobError extends Error {}
 type UploadJob = Job<WholeDocument>;
 type UploadRequest = PlannedRequest<WholeDocument>;
 
-/** The upload of one group of documents. */
-interface Upload {
+export function createUploadFunction(
+  target: Server,
+  settings: TransferSettings,
+  diff: DiffFunction,
+): WriteFunction {
+  const compressor = new UploadCompressor(target, settings, diff);
+  return async (tally, request) => {
+    const stubCopies = await copyWithStubs(tally.unsent.flat(), target, request);
+    const upload = new Upload({ ...settings, ...request, target, compressor, tally, stubCopies });
+    const batchSize = settings.options.batch_size ?? BUILTIN_BATCH_SIZE;
+    for (const documents of splitAtDesignDocs(tally.unsent, batchSize))
+      await upload.sendInOrder(documents);
+  };
+}
+
+interface UploadOptions extends TransferSettings, WriteRequest {
+  target: Server;
+  compressor: UploadCompressor;
   tally: WriteTally;
-  signal: AbortSignal;
-  isLowPriority: boolean;
   /**
    * Copies with stubs, by their originals. A copy is removed unless the server accepts it, so that
    * the app only sees the errors and denials of the original.
    */
   stubCopies: Map<Doc, Doc>;
-  /** The documents that were sent again after an error row. */
-  retriedDocs: Set<Doc>;
-  encoder: UploadEncoder;
 }
 
-export class Uploader {
-  readonly #target: Server;
-  readonly #settings: TransferSettings;
-  readonly #compressor: UploadCompressor;
+/** The upload of one group of documents. It records the responses in their tally. */
+class Upload {
+  readonly #options: UploadOptions;
+  /** The documents that were sent again after an error row. */
+  readonly #retriedDocs = new Set<Doc>();
+  readonly #encoder = new UploadEncoder();
 
-  constructor(target: Server, settings: TransferSettings, diff: DiffFunction) {
-    this.#target = target;
-    this.#settings = settings;
-    this.#compressor = new UploadCompressor(target, settings, diff);
-  }
-
-  /**
-   * Uploads the unresolved documents of `tally`, and records the responses in it.
-   *
-   * @returns The error that has ended the upload early, if any.
-   */
-  async upload(tally: WriteTally, request: WriteRequest): Promise<unknown> {
-    const { batch_size: batchSize = BUILTIN_BATCH_SIZE } = this.#settings.options;
-    try {
-      const stubCopies = await copyWithStubs(tally.unsent.flat(), this.#target, request);
-      const { signal, isLowPriority = false } = request;
-      const upload = {
-        tally,
-        stubCopies,
-        signal,
-        isLowPriority,
-        retriedDocs: new Set<Doc>(),
-        encoder: new UploadEncoder(),
-      };
-      for (const documents of splitAtDesignDocs(tally.unsent, batchSize)) {
-        await this.#sendInOrder(documents, upload);
-      }
-      return undefined;
-    } catch (error) {
-      return error;
-    }
+  constructor(options: UploadOptions) {
+    this.#options = options;
   }
 
   /** Each round resolves documents, or removes copies with stubs. */
-  async #sendInOrder(documents: WholeDocument[], upload: Upload): Promise<void> {
-    const { tally, stubCopies, signal } = upload;
+  async sendInOrder(documents: WholeDocument[]): Promise<void> {
+    const { tally, stubCopies, signal, log } = this.#options;
     const remaining = () => documents.filter((leaves) => tally.maySend(leaves));
     while (remaining().length > 0) {
       try {
-        await this.#runJob(remaining(), upload);
+        await this.#runJob(remaining());
       } catch (error) {
         if (error instanceof OutdatedJobError) continue;
         const hasStubs = remaining().some(([doc]) => stubCopies.has(doc));
         if (!hasStubs || signal.aborted || !(await this.#mayOriginalsSucceed(error))) throw error;
-        this.#target.log.debug('An upload with stubs failed; uploading their data', error);
+        log.debug('An upload with stubs failed; uploading their data', error);
         stubCopies.clear();
       }
     }
@@ -100,50 +84,50 @@ export class Uploader {
   async #mayOriginalsSucceed(error: unknown): Promise<boolean> {
     if (error instanceof RestartRequiredError || retryAfterOf(error) !== undefined) return false;
     // This includes a 412 for a stub.
-    if (isPermanent(error)) return !(await this.#target.isRefusing());
-    return this.#target.liveness.isResponding();
+    if (isPermanent(error)) return !(await this.#options.target.isRefusing());
+    return this.#options.target.liveness.isResponding();
   }
 
-  async #runJob(documents: WholeDocument[], upload: Upload): Promise<void> {
-    const { tally, signal, stubCopies, encoder } = upload;
+  async #runJob(documents: WholeDocument[]): Promise<void> {
+    const { target, tally, stubCopies, isLowPriority = false, stats, signal } = this.#options;
     const job: UploadJob = new Job({
-      server: this.#target,
-      settings: { kind: 'write', isLowPriority: upload.isLowPriority },
+      server: target,
+      settings: { kind: 'write', isLowPriority },
       sizeOf: (leaves) =>
-        leaves.reduce((sum, doc) => sum + encoder.measure(stubCopies.get(doc) ?? doc), 0),
+        leaves.reduce((sum, doc) => sum + this.#encoder.measure(stubCopies.get(doc) ?? doc), 0),
       send: async (request) => {
         const isCurrent = request.items.every((leaves) => tally.maySend(leaves));
-        if (isCurrent) await this.#send(job, request, upload);
+        if (isCurrent) await this.#send(job, request);
         else job.end(new OutdatedJobError());
       },
       onItemFailure: (leaves, error) => {
-        if (stubCopies.has(leaves[0])) discardCopies(job, upload, leaves);
+        if (stubCopies.has(leaves[0])) discardCopies(job, stubCopies, leaves);
         else tally.recordFailure(leaves, error);
       },
-      stats: this.#settings.stats,
+      stats,
       signal,
     });
     await job.run(documents);
   }
 
-  async #send(job: UploadJob, request: UploadRequest, upload: Upload): Promise<void> {
-    const { tally, stubCopies, retriedDocs } = upload;
-    const { failureCount } = this.#target.liveness;
+  async #send(job: UploadJob, request: UploadRequest): Promise<void> {
+    const { target, tally, stubCopies, stats } = this.#options;
+    const { failureCount } = target;
     const docs = request.items.flat();
-    const rejections = await this.#postBulkDocs(job, request, upload);
+    const rejections = await this.#postBulkDocs(job, request);
     const rejectedDocs = selectRejected(docs, rejections);
     const hasRejectedCopy = rejectedDocs.some((doc) => stubCopies.has(doc));
     // One error row does not show that a document keeps failing, so later ones wait for a retry.
     const errorRows = rejections.filter((row) => !isDenial(row));
-    const hasNewError = selectRejected(docs, errorRows).some((doc) => !retriedDocs.has(doc));
+    const hasNewError = selectRejected(docs, errorRows).some((doc) => !this.#retriedDocs.has(doc));
 
     if (hasRejectedCopy || hasNewError) {
       // The other rejections may follow from that one, so those documents are sent again too.
       const acceptedDocs = docs.filter((doc) => !rejectedDocs.includes(doc));
       tally.recordUpload(acceptedDocs, [], failureCount);
-      this.#settings.stats.recordRetry();
-      if (hasRejectedCopy) discardCopies(job, upload, rejectedDocs);
-      else for (const doc of rejectedDocs) retriedDocs.add(doc);
+      stats.recordRetry();
+      if (hasRejectedCopy) discardCopies(job, stubCopies, rejectedDocs);
+      else for (const doc of rejectedDocs) this.#retriedDocs.add(doc);
     } else {
       tally.recordUpload(docs, rejections, failureCount);
     }
@@ -151,26 +135,27 @@ export class Uploader {
   }
 
   /** Returns the results of the rejected documents. */
-  async #postBulkDocs(
-    job: UploadJob,
-    request: UploadRequest,
-    { stubCopies, encoder, signal }: Upload,
-  ): Promise<BulkDocsResult[]> {
+  async #postBulkDocs(job: UploadJob, request: UploadRequest): Promise<BulkDocsResult[]> {
+    const { target, compressor, stubCopies, stats, signal } = this.#options;
     const docs = request.items.flat().map((doc) => stubCopies.get(doc) ?? doc);
     const post: BulkDocsRequest['post'] = async (body, headers) => {
       const settings = { operation: OPERATION, isUpload: true, headers };
       const response = await request.postJson('_bulk_docs', body, settings);
-      this.#settings.stats.recordBytesSent(body.length);
-      return findRejections(response, docs, { operation: OPERATION, url: this.#target.baseUrl });
+      stats.recordBytesSent(body.length);
+      return findRejections(response, docs, { operation: OPERATION, url: target.baseUrl });
     };
-    const jsonParts = await encoder.encode(docs);
+    const jsonParts = await this.#encoder.encode(docs);
     const endUpload = (error: unknown) => job.end(error);
-    return this.#compressor.send({ docs, jsonParts, signal, post, endUpload });
+    return compressor.send({ docs, jsonParts, signal, post, endUpload });
   }
 }
 
 /** Ends the job, so that the next one sends these documents with the data of their attachments. */
-function discardCopies(job: UploadJob, { stubCopies }: Upload, rejectedDocs: readonly Doc[]): void {
+function discardCopies(
+  job: UploadJob,
+  stubCopies: Map<Doc, Doc>,
+  rejectedDocs: readonly Doc[],
+): void {
   for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
   job.end(new OutdatedJobError());
 }
