@@ -3,6 +3,7 @@
 // chooses between them. The defaults here are for a database without the ability in question.
 import type { Log } from '../core/log.js';
 import type { LackingFiles } from '../core/progress.js';
+import type { StatsCollector } from '../core/stats.js';
 import type { Liveness } from '../http/liveness.js';
 import { type RetryOptions, withRetries } from '../http/retry.js';
 import { findUnreadableAttachments } from '../pouchdb-internals/adapters/attachment-storage.js';
@@ -266,8 +267,8 @@ export abstract class Database {
     return this.isUnmodified('revsDiff');
   }
 
-  /** Keep the function for all attempts, because it may adapt the size of its requests. */
-  createDiff(_settings: TransferSettings): DiffFunction {
+  /** @param _stats - Counts the retries. */
+  createDiff(_stats?: StatsCollector): DiffFunction {
     return async (rows, signal) => {
       throwIfAborted(signal);
       const diff = await this.revsDiff(toRevsDiffRequest(rows), signal);
@@ -297,7 +298,7 @@ export abstract class Database {
   /** Lets the app's open indexes catch up with what was written. */
   async waitForIndexes(): Promise<void> {}
 
-  /** Like {@link createDiff}, for writes. Call the function through {@link wrapBulkDocs}. */
+  /** Keep the function for all attempts, as it may adapt. Call it through {@link wrapBulkDocs}. */
   abstract createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction;
 
   /** Returns `bulkDocs` for one call, with the app's code around or instead of `implementation`. */

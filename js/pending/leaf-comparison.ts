@@ -5,7 +5,6 @@ import { isDenial, throwIfSet } from '../core/errors.js';
 import { StatsCollector } from '../core/stats.js';
 import { isPlainRemote } from '../databases/open.js';
 import type { Batch } from '../pipeline/batch.js';
-import type { TransferContext } from '../pipeline/context.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import type { ReplicateOptions } from '../pouchdb-internals/members.js';
@@ -60,24 +59,6 @@ export async function compareLeaves(params: ComparisonParams): Promise<Compariso
   }
 }
 
-/** Its requests do not count in the statistics of any replication. */
-export function createComparisonContext(
-  params: Pick<ComparisonParams, 'remoteState' | 'direction' | 'options' | 'pluginOptions'>,
-): TransferContext {
-  const { local, remote } = params.remoteState;
-  const isPush = params.direction === 'push';
-  return {
-    source: isPush ? local : remote,
-    target: isPush ? remote : local,
-    options: { ...params.options, live: false, continuous: false },
-    pluginOptions: params.pluginOptions,
-    stats: new StatsCollector(),
-    log: local.log.child('comparison'),
-    // A comparison has no second attempt with smaller requests.
-    hasBuiltinLimits: isPlainRemote(remote),
-  };
-}
-
 class LeafComparison {
   readonly #params: ComparisonParams;
   readonly #stages: Stages;
@@ -86,9 +67,20 @@ class LeafComparison {
   readonly #tracker: PushTracker | undefined;
 
   constructor(params: ComparisonParams) {
-    const { remoteState, range, repair, signal } = params;
+    const { remoteState, pluginOptions, range, repair, signal } = params;
+    const { local, remote } = remoteState;
     const isPush = params.direction === 'push';
-    const context = createComparisonContext(params);
+    const context = {
+      source: isPush ? local : remote,
+      target: isPush ? remote : local,
+      options: { ...params.options, live: false, continuous: false },
+      pluginOptions,
+      // Its requests do not count in the statistics of any replication.
+      stats: new StatsCollector(),
+      log: local.log.child('comparison'),
+      // A comparison has no second attempt with smaller requests.
+      hasBuiltinLimits: isPlainRemote(remote),
+    };
     const since = range?.from ?? 0;
     this.#params = params;
     this.#stages = createStages(context);

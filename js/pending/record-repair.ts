@@ -5,10 +5,9 @@ import { startTimeout, type Timer } from '../platform/timers.js';
 import type { ReplicateOptions } from '../pouchdb-internals/members.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { toDocLeaves } from '../protocol/revisions.js';
-import type { RevisionRef } from '../protocol/types.js';
 import type { Options } from '../public-types.js';
 import { onAbort } from '../util/async.js';
-import { compareLeaves, createComparisonContext } from './leaf-comparison.js';
+import { compareLeaves } from './leaf-comparison.js';
 import { selectUnsaved } from './never-pending.js';
 import { unconfirmedLeaves } from './push-tracker.js';
 import { missingIn, watermarkOf } from './records.js';
@@ -125,31 +124,19 @@ export class RecordRepair {
 
   /** Returns whether no unsaved work is recorded as missing any more. */
   async #compareMissing(): Promise<boolean> {
-    const { remoteState } = this.#options;
+    const { remoteState, signal } = this.#options;
     const recordStore = await remoteState.recordStore();
     const recorded = missingIn(await recordStore.read(), this.#scope);
     const missing = await selectUnsaved(remoteState.local, recordStore, recorded);
     if (missing.length === 0) return true;
     if (this.#isBackingOff) return false;
 
-    const present = await this.#findPresent(missing);
+    const rows = missing.map(toDocLeaves);
+    const diff = await remoteState.remote.createDiff()(rows, signal);
+    const unconfirmed = new RevisionSet(unconfirmedLeaves(rows, diff));
+    const present = missing.filter((revision) => !unconfirmed.has(revision));
     await recordStore.record({ present });
     return present.length === missing.length;
-  }
-
-  /** Asks the server which of the revisions it has. */
-  async #findPresent(revisions: RevisionRef[]): Promise<RevisionRef[]> {
-    const { remoteState, pushOptions: options, pluginOptions, signal } = this.#options;
-    const context = createComparisonContext({
-      remoteState,
-      direction: 'push',
-      options,
-      pluginOptions,
-    });
-    const rows = revisions.map(toDocLeaves);
-    const diff = await context.target.createDiff(context)(rows, signal);
-    const unconfirmed = new RevisionSet(unconfirmedLeaves(rows, diff));
-    return revisions.filter((revision) => !unconfirmed.has(revision));
   }
 
   #startBackoff(): void {

@@ -10,16 +10,13 @@ import { createFilteredQuery } from '../databases/pouch/page-query.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { mayBeOutage } from '../http/error-classes.js';
 import type { DatabaseArgument, ReplicateOptions } from '../pouchdb-internals/members.js';
-import { leavesOf, leavesOfAll } from '../protocol/revisions.js';
-import type { DocLeaves, RevisionRef } from '../protocol/types.js';
+import { leavesOf } from '../protocol/revisions.js';
+import type { RevisionRef } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
-import { type PulledPage, PulledRevisions } from './pulled-revisions.js';
+import { PulledRevisions } from './pulled-revisions.js';
 import { UploadRecordStore } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
 import { scopeOf } from './scope.js';
-
-/** If more are pulled before the push reads their changes, it compares them at once. */
-const MAX_RECENT_PULLS = 20_000;
 
 /** The number of changes that a restore check looks up. It equals PouchDB's default batch size. */
 const RESTORE_SAMPLE_ROWS = 100;
@@ -81,59 +78,6 @@ export class RemoteState {
     this.#recordStore = undefined;
     this.#interruptedPullCheck = undefined;
     this.recentPulls.clear();
-  }
-
-  /**
-   * Records that the server has these revisions. Never rejects.
-   *
-   * Call this before they are written, so that they never count as pending, but not before they are
-   * downloaded: of revisions that never arrive, {@link checkForRestore} only knows the newest.
-   *
-   * @param writeCount - At most this many revisions are written until their documents are stored.
-   */
-  async recordPulled(
-    revisions: RevisionRef[],
-    page: PulledPage,
-    { writeCount = revisions.length } = {},
-  ): Promise<void> {
-    const present = revisions.filter((leaf) => !this.recentPulls.pageOf(leaf));
-    if (present.length === 0) return;
-    if (this.recentPulls.size > MAX_RECENT_PULLS) this.recentPulls.clear();
-    this.recentPulls.add(present, page);
-    try {
-      const [recordStore, updateSeq] = await Promise.all([
-        this.recordStore(),
-        this.local.updateSeq(),
-      ]);
-      // Estimate the local sequence after the write, at one sequence per revision. The hashes of
-      // these revisions are kept until the watermark reaches it, so it need not be exact.
-      await recordStore.record({ present, presentSeq: updateSeq + writeCount, isPulled: true });
-    } catch (error) {
-      this.local.log.warn(
-        'Recording pulled revisions failed; they are pending until the next push',
-        error,
-      );
-    }
-  }
-
-  /**
-   * Records which pulled revisions were written. Later, `revs_limit` may have pruned them, which
-   * looks like a failed write. Never rejects.
-   */
-  async confirmWrites(): Promise<void> {
-    await this.#findUnwritten().catch(
-      this.local.log.ignoreFailureOf('Confirming pulled revisions'),
-    );
-  }
-
-  /**
-   * Records that both databases have the leaves of these rows. Leaves that the server denied
-   * earlier are removed from the list of missing revisions.
-   */
-  async recordShared(rows: DocLeaves[]): Promise<void> {
-    if (rows.length === 0) return;
-    const recordStore = await this.recordStore();
-    await recordStore.record({ present: leavesOfAll(rows) });
   }
 
   /** Clears the upload records, because the server has lost documents. */
@@ -200,7 +144,7 @@ export class RemoteState {
    */
   checkInterruptedPull(): Promise<void> {
     const check = async () => {
-      const unwritten = await this.#findUnwritten();
+      const unwritten = await this.findUnwritten();
       if (unwritten.length > 0) await this.checkForRestore({});
     };
     this.#interruptedPullCheck ??= check().catch(
@@ -209,7 +153,8 @@ export class RemoteState {
     return this.#interruptedPullCheck;
   }
 
-  async #findUnwritten(): Promise<RevisionRef[]> {
+  /** Records which of the last pulled revisions were written, and returns the others. */
+  async findUnwritten(): Promise<RevisionRef[]> {
     const recordStore = await this.recordStore();
     return recordStore.confirmWrites();
   }
@@ -219,7 +164,7 @@ export class RemoteState {
     options: LossOptions,
   ): Promise<boolean> {
     const written = await this.#sampleNewestRecorded(pushOptions);
-    const unwritten = await this.#findUnwritten();
+    const unwritten = await this.findUnwritten();
     const sample = [...written, ...unwritten];
     if (sample.length === 0) return false;
     const loss = await findLoss(this.remote, sample, options);

@@ -14,8 +14,8 @@ import type { Stages } from './stages.js';
 
 /** Learns which revisions the server has, before they are written. */
 export interface PullObserver {
-  afterPullDiff(rows: DocLeaves[], diff: DiffResult): Promise<void>;
-  beforePullWrite(docs: Doc[]): Promise<void>;
+  recordDiff(rows: DocLeaves[], diff: DiffResult): Promise<void>;
+  recordDownload(docs: Doc[]): Promise<void>;
 }
 
 export interface PriorityDocsParams {
@@ -51,14 +51,14 @@ async function transfer(
 ): Promise<RevisionRef[]> {
   const { stages, observer, signal } = params;
   const diff = await stages.diff(rows, signal);
-  await observer?.afterPullDiff(rows, diff);
+  await observer?.recordDiff(rows, diff);
   const { missing } = diff;
   const stored = leavesOfAll(rows).filter((leaf) => !missing.has(leaf));
 
   const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
   const write = async (docs: Doc[]) => {
     if (docs.length === 0) return;
-    await observer?.beforePullWrite(docs);
+    await observer?.recordDownload(docs);
     const result = await stages.writer.write({ docs, signal, restoreAttachments });
     // With `new_edits: false`, `bulkDocs` reports only failures.
     if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));

@@ -19,7 +19,7 @@ export interface StageOptions {
 }
 
 export function createStages(context: TransferContext, options: StageOptions = {}): Stages {
-  const diff = context.target.createDiff(context);
+  const diff = context.target.createDiff(context.stats);
   return {
     diff,
     writer: new DocumentWriter(context, diff, options.onWritten),

@@ -13,8 +13,9 @@ import type { Server } from '../databases/couch/server/server.js';
 import { serverOf } from '../databases/open.js';
 import { type CachedServer, loadCachedServer } from '../databases/pouch/known-servers.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { PullTracker } from '../pending/pull-tracker.js';
+import { PushTracker } from '../pending/push-tracker.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../pending/scope.js';
-import { UploadObserver } from '../pending/upload-observer.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import { startTimeout } from '../platform/timers.js';
@@ -77,7 +78,8 @@ interface Checkpoints {
 interface RunningPipeline {
   start: PipelineStart;
   pipeline: Pipeline;
-  observer: UploadObserver | undefined;
+  push: PushTracker | undefined;
+  pull: PullTracker | undefined;
   echoes: Echoes | undefined;
   controller: AbortController;
   /** Set if its first request was the login. */
@@ -425,7 +427,7 @@ export class AttemptStartup {
       feedGuard: this.#feedGuard,
       ownCheckpoint,
       getEchoes: () => this.#running?.echoes,
-      prepareQuorumCheck: () => this.#running?.observer?.prepareQuorumCheck(),
+      prepareQuorumCheck: () => this.#running?.push?.prepareQuorumCheck(),
       onError: (error) => this.#onCheckpointError(error),
       log,
       signal,
@@ -507,9 +509,11 @@ export class AttemptStartup {
   #startPipeline(start: PipelineStart, login?: FeedLogin): RunningPipeline {
     const { since, isTargetEmpty, hasRunBefore } = start;
     const { context, stages, isPush, remoteState, pendingFirst } = this.#direction;
-    const observer = remoteState && new UploadObserver(remoteState, context, since);
+    const { options } = context;
+    const push = remoteState && isPush ? new PushTracker(remoteState, options, since) : undefined;
+    const pull = remoteState && !isPush ? new PullTracker(remoteState, options, since) : undefined;
     if (pendingFirst && since === 0 && serverOf(context.source)) {
-      this.#priorityRevisions ??= this.#replicatePriorityDocs(pendingFirst, observer);
+      this.#priorityRevisions ??= this.#replicatePriorityDocs(pendingFirst, pull);
     } else if (pendingFirst && since === 0 && context.source.isRemote) {
       // The plain route ignores the option, but the app may be waiting for the event.
       this.#direction.emitFirst([]);
@@ -525,12 +529,12 @@ export class AttemptStartup {
         isTargetEmpty,
         hasRunBefore,
         isRetry: this.#options.isRetry,
-        uploads: observer?.hints,
+        uploads: push,
         echoes,
         priorityRevisions: this.#priorityRevisions,
       },
       defersFiles: context.pluginOptions.filesLast,
-      prepareQuorumCheck: () => observer?.prepareQuorumCheck(),
+      prepareQuorumCheck: () => push?.prepareQuorumCheck(),
       onDocumentFailed: this.#options.onDocumentFailed,
       feed: {
         deferral: isPush ? this.#direction.feedDeferral : undefined,
@@ -542,7 +546,7 @@ export class AttemptStartup {
       onPrefetch: login && (() => this.#direction.hooks.letOtherDirectionStart()),
       signal: controller.signal,
     });
-    return { start, pipeline, observer, echoes, controller, login };
+    return { start, pipeline, push, pull, echoes, controller, login };
   }
 
   /** The server may have been restored while the feed was interrupted. */
@@ -559,7 +563,7 @@ export class AttemptStartup {
   /** Implements the `first` option, and returns the revisions that are stored. */
   async #replicatePriorityDocs(
     first: First,
-    observer: UploadObserver | undefined,
+    observer: PullTracker | undefined,
   ): Promise<RevisionSet> {
     const { context, stages } = this.#direction;
     const { signal } = this.#options;
@@ -589,7 +593,7 @@ export class AttemptStartup {
   }
 
   async #createAttempt(
-    { pipeline, observer }: RunningPipeline,
+    { pipeline, push, pull }: RunningPipeline,
     checkpointer: Checkpointer,
     replicationId: string,
     since: Seq,
@@ -597,15 +601,15 @@ export class AttemptStartup {
     const { direction, signal } = this.#options;
     direction.activeTask.start(since);
     if (since === 0) void this.#reportBacklogSize();
-    await observer?.started();
+    await push?.loadEarlierRecords();
     return new Attempt({
       direction,
       since,
       pipeline,
       checkpointer,
-      feedGuard: this.#feedGuard,
       rememberPull: await this.#createPullRecorder(replicationId),
-      observer,
+      push,
+      pull,
       callbacks: this.#options,
       signal,
     });

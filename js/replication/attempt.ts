@@ -4,7 +4,8 @@ import { isDenial, RestartRequiredError, throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
 import { isLocal } from '../databases/open.js';
-import type { UploadObserver } from '../pending/upload-observer.js';
+import type { PullTracker } from '../pending/pull-tracker.js';
+import type { PushTracker } from '../pending/push-tracker.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
@@ -15,7 +16,6 @@ import type { Change, Doc, Seq } from '../protocol/types.js';
 import type { PushAttempt } from '../status/upload-counter.js';
 import { awaitLater, throwIfAborted } from '../util/async.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
-import type { FeedGuard } from './checkpoints/feed-guard.js';
 import type { Direction } from './direction.js';
 import type { PullRecorder } from './pull-memory.js';
 import type { Task, TaskResult } from './state-machine.js';
@@ -45,10 +45,10 @@ export interface AttemptParts {
   since: Seq;
   pipeline: Pipeline;
   checkpointer: Checkpointer;
-  feedGuard: FeedGuard;
   rememberPull: PullRecorder | undefined;
-  /** `undefined` unless exactly one of the databases is remote. */
-  observer: UploadObserver | undefined;
+  /** One of these two is set if exactly one of the databases is remote. */
+  push: PushTracker | undefined;
+  pull: PullTracker | undefined;
   callbacks: AttemptCallbacks;
   /** Aborts when the attempt ends. */
   signal: AbortSignal;
@@ -56,11 +56,11 @@ export interface AttemptParts {
 
 export class Attempt implements PushAttempt {
   readonly since: Seq;
-  readonly #observer: UploadObserver | undefined;
+  readonly #push: PushTracker | undefined;
+  readonly #pull: PullTracker | undefined;
   readonly #direction: Direction;
   readonly #pipeline: Pipeline;
   readonly #checkpointer: Checkpointer;
-  readonly #feedGuard: FeedGuard;
   readonly #rememberPull: PullRecorder | undefined;
   readonly #callbacks: AttemptCallbacks;
   readonly #signal: AbortSignal;
@@ -73,22 +73,19 @@ export class Attempt implements PushAttempt {
 
   constructor(parts: AttemptParts) {
     this.since = parts.since;
-    this.#observer = parts.observer;
+    this.#push = parts.push;
+    this.#pull = parts.pull;
     this.#direction = parts.direction;
     this.#pipeline = parts.pipeline;
     this.#checkpointer = parts.checkpointer;
-    this.#feedGuard = parts.feedGuard;
     this.#rememberPull = parts.rememberPull;
     this.#callbacks = parts.callbacks;
     this.#signal = parts.signal;
   }
 
-  get isWritingCheckpoint(): boolean {
-    return this.#checkpointer.isWriting;
-  }
-
-  get hasDeferred(): boolean {
-    return this.#direction.stages.waiting.hasDeferred;
+  /** Whether a checkpoint or deferred documents are on their way. */
+  get hasBackgroundWork(): boolean {
+    return this.#checkpointer.isWriting || this.#direction.stages.waiting.hasDeferred;
   }
 
   get isRunning(): boolean {
@@ -101,12 +98,12 @@ export class Attempt implements PushAttempt {
   }
 
   get pushedSeq(): number | undefined {
-    return this.#observer?.pushedSeq;
+    return this.#push?.position;
   }
 
   /** Call this if the server may have been restored during this attempt. */
   markRestored(): void {
-    this.#observer?.restored();
+    this.#push?.markStale();
   }
 
   flushCheckpoint(): Promise<void> {
@@ -163,7 +160,7 @@ export class Attempt implements PushAttempt {
 
   async #read(isCaughtUp: boolean): Promise<TaskResult> {
     const { progress } = this.#direction.context.stats;
-    if (this.hasDeferred) {
+    if (this.#direction.stages.waiting.hasDeferred) {
       this.#direction.hooks.onRevisionsMissing();
       this.#callbacks.onTransferring();
       this.#reportFailure();
@@ -175,7 +172,7 @@ export class Attempt implements PushAttempt {
     });
     this.#hasBatchWritten = false;
     const { page, origin } = this.#batch;
-    if (origin === 'feed') this.#observer?.afterRead(page);
+    if (origin === 'feed') this.#pull?.recordPage(page);
     if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
     if (origin === 'feed') progress.startBatch(page.changes, await this.#countChangesAfter(page));
     return { type: 'page', page, isCheckpointBlocked: this.#isCheckpointBlocked };
@@ -231,15 +228,15 @@ export class Attempt implements PushAttempt {
     const { changes } = batch.page;
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
-    if (this.#observer && this.#isInitialFeed(batch))
-      this.#rememberPull?.(diff.missing.list(), this.#observer.page);
+    if (this.#pull && this.#isInitialFeed(batch))
+      this.#rememberPull?.(diff.missing.list(), this.#pull.page);
     stats.progress.recordDiff(changes, diff.missing, diff.failed);
     if (!diff.missing.isEmpty && !this.#signal.aborted) {
       this.#direction.hooks.onRevisionsMissing();
       // Whether an upload was purged can only be told from the number of purges before it.
       target.prefetchInfo();
     }
-    await this.#observer?.afterDiff(changes, diff);
+    await (this.#push ?? this.#pull)?.recordDiff(changes, diff);
     if (this.#direction.isPush && diff.failed.length === 0 && !this.#signal.aborted) {
       const present = leavesOfAll(changes).filter((leaf) => !diff.missing.has(leaf));
       this.#direction.hooks.onPresent(present);
@@ -262,7 +259,7 @@ export class Attempt implements PushAttempt {
     const { feedDeferral, isPush, context, catchUpLock, name } = this.#direction;
     if (!isPush) {
       await feedDeferral?.yieldToPush();
-      await this.#observer?.beforePullWrite(docs);
+      await this.#pull?.recordDownload(docs);
     }
 
     const reportedDocs = new Set<Doc>();
@@ -274,7 +271,7 @@ export class Attempt implements PushAttempt {
     const callbacks = isPush
       ? { onConfirmed: report, onFailed: this.#callbacks.onDocumentFailed }
       : {};
-    const checkQuorum = this.#observer?.prepareQuorumCheck();
+    const checkQuorum = this.#push?.prepareQuorumCheck();
     const startedAt = performance.now();
     const writing = this.#currentBatch().write(docs, callbacks);
     const result: BatchWriteResult = await writing.catch(failedWrite);
@@ -289,7 +286,7 @@ export class Attempt implements PushAttempt {
     let { fatalError } = result;
     try {
       await checkQuorum?.();
-      await this.#observer?.afterWrite(result);
+      await this.#push?.recordWrite(result);
     } catch (error) {
       fatalError ??= error;
     }
@@ -312,10 +309,11 @@ export class Attempt implements PushAttempt {
     this.#checkpointer.addSamples(leavesOfAll(presentChanges));
     // A retry that has failed again leaves nothing to record in a checkpoint.
     const isFutile = batch.origin !== 'feed' && !this.#hasBatchWritten && this.#isCheckpointBlocked;
-    if (isFutile) await this.#observer?.advanced(changes, undefined);
+    if (isFutile) await this.#push?.advance(changes, undefined);
     else await this.#advance(lastSeq, changes);
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
-    const confirmation = isCaughtUp ? this.#observer?.caughtUp() : undefined;
+    if (isCaughtUp) this.#push?.markCaughtUp();
+    const confirmation = isCaughtUp ? this.#pull?.confirmWrites() : undefined;
     const pushWait = isEnd && !isPush ? awaitLater(this.#waitForPush()) : undefined;
     const awaitsCheckpoint = isEnd && !this.#continuesDuringCheckpoint;
     if (awaitsCheckpoint || this.#mustAwaitCheckpoint) await this.#flushCheckpoint();
@@ -325,7 +323,6 @@ export class Attempt implements PushAttempt {
     if (isEnd) {
       this.#hasReachedEnd = true;
       this.#checkpointer.markCaughtUp();
-      this.#feedGuard.markCaughtUp();
       if (!isLive(context.options)) throwIfSet(this.#checkpointer.localSourceError);
     }
     return { type: 'batchFinished' };
@@ -363,8 +360,8 @@ export class Attempt implements PushAttempt {
 
   /** Lets the tabs that wait for this one continue from its checkpoint. */
   async #finishCatchingUp(): Promise<void> {
-    const { catchUpLock, name } = this.#direction;
-    if (!catchUpLock?.isCatchingUp(name) || this.hasDeferred) return;
+    const { catchUpLock, name, stages } = this.#direction;
+    if (!catchUpLock?.isCatchingUp(name) || stages.waiting.hasDeferred) return;
     const isAwaited = !this.#continuesDuringCheckpoint;
     const finish = async () => {
       await this.#checkpointer.flush({ isAwaited });
@@ -400,6 +397,6 @@ export class Attempt implements PushAttempt {
     } else {
       this.#checkpointer.save(stableSeq);
     }
-    await this.#observer?.advanced(changes, stableSeq);
+    await this.#push?.advance(changes, stableSeq);
   }
 }

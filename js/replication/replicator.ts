@@ -110,7 +110,7 @@ export class Replicator {
    */
   wakeUp(isNewNetwork: boolean): void {
     const { phase, isCaughtUp } = this.#state;
-    const isBusy = Boolean(this.#attempt?.isWritingCheckpoint || this.#attempt?.hasDeferred);
+    const isBusy = this.#attempt?.hasBackgroundWork;
     if (phase.name === 'backingOff') {
       this.#lastBackoffMs = 0;
       this.#retryRequested.notifyAll();

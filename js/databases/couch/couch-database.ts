@@ -1,6 +1,7 @@
 // A server on the planned route. The plugin sends the requests itself, in place of the methods of
 // PouchDB's HTTP adapter. This class adds the transfers of the folders next to it to the connection.
 import type { LackingFiles } from '../../core/progress.js';
+import type { StatsCollector } from '../../core/stats.js';
 import { buildChangesPath, type PageParams } from '../../protocol/changes.js';
 import type { DiffFunction } from '../../protocol/diff-result.js';
 import type {
@@ -64,8 +65,8 @@ export class CouchDatabase extends Server {
     return postRevsDiff(this, request);
   }
 
-  override createDiff(settings: TransferSettings): DiffFunction {
-    return createServerDiff(this, settings);
+  override createDiff(stats?: StatsCollector): DiffFunction {
+    return createServerDiff(this, stats);
   }
 
   override findLargeUploads(request: WriteRequest): Promise<LackingFiles[]> {

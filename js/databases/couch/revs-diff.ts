@@ -1,12 +1,12 @@
 // Asks the target which revisions it lacks.
 // See https://docs.couchdb.org/en/stable/api/database/misc.html#db-revs-diff
+import type { StatsCollector } from '../../core/stats.js';
 import { toErrorResult } from '../../protocol/bulk-docs.js';
 import { type DiffFunction, missingInFeedOrder } from '../../protocol/diff-result.js';
 import { createDictionary, toRevsDiffRequest } from '../../protocol/revisions.js';
 import { parseRevsDiff } from '../../protocol/revs-diff.js';
 import type { BulkDocsResult, RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
 import { utf8Length } from '../../util/json.js';
-import type { TransferSettings } from '../common/transfer.js';
 import { Job } from './job.js';
 import type { PlannedRequest } from './planned-request.js';
 import { postOnce } from './post-once.js';
@@ -16,7 +16,7 @@ const PATH = '_revs_diff';
 
 const OPERATION = 'Comparing revisions';
 
-export function createServerDiff(target: Server, { stats }: TransferSettings): DiffFunction {
+export function createServerDiff(target: Server, stats?: StatsCollector): DiffFunction {
   return async (rows, signal) => {
     const diff: RevsDiff = createDictionary();
     const failed: BulkDocsResult[] = [];

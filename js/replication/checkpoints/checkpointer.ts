@@ -246,6 +246,7 @@ export class Checkpointer {
   markCaughtUp(): void {
     this.#hasCaughtUp = true;
     this.#options.getEchoes()?.markCaughtUp();
+    this.#options.feedGuard.markCaughtUp();
   }
 
   /** Adds revisions that a remote target has, for the restore check of the next checkpoint. */
