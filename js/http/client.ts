@@ -33,6 +33,7 @@ export interface HttpClientOptions {
 
 export class HttpClient {
   readonly liveness: Liveness;
+  readonly login: Pick<LockoutGuard, 'isAccepted' | 'hasSentPassword'>;
   readonly #options: HttpClientOptions;
   readonly #lockoutGuard: LockoutGuard;
   readonly #sendThroughSteps: Send;
@@ -51,6 +52,7 @@ export class HttpClient {
     this.liveness = liveness;
     this.#options = options;
     this.#lockoutGuard = new LockoutGuard(stallTimeoutMs);
+    this.login = this.#lockoutGuard;
 
     // A request passes these steps from the last to the first.
     let send: Send = (url, init) => this.#transmit(url, init);
@@ -76,15 +78,6 @@ export class HttpClient {
     return this.#options.transport.usesAppFetch
       ? this.liveness.stallTimeoutMs * ABORT_GRACE_FACTOR
       : 0;
-  }
-
-  /** Whether the database has accepted the credentials, with no 401 or interruption since. */
-  get isLoggedIn(): boolean {
-    return this.#lockoutGuard.isAccepted;
-  }
-
-  get hasSentPassword(): boolean {
-    return this.#lockoutGuard.hasSentPassword;
   }
 
   /**

@@ -334,7 +334,7 @@ export class AttemptStartup {
     for (const database of [target, source]) {
       const server = serverOf(database);
       // The other direction of a `sync` may just have logged in.
-      if (!server || (server.client.isLoggedIn && !isRetry)) continue;
+      if (!server || (server.client.login.isAccepted && !isRetry)) continue;
       if (!isRetry) server.prepareConnections();
       // A password that the app's `fetch` adds is only known from an earlier session.
       const usesPassword = server.usesPassword || (await guessing)?.knownServer?.usesPassword;

@@ -18,7 +18,7 @@ import { awaitLater, throwIfAborted } from '../util/async.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
 import type { Direction } from './direction.js';
 import type { PullRecorder } from './pull-memory.js';
-import type { Task, TaskResult } from './state-machine.js';
+import type { Input, Task, TaskResult } from './state-machine.js';
 
 /**
  * A page with this many changes is a backlog, which only one tab should download. For fewer,
@@ -27,14 +27,10 @@ import type { Task, TaskResult } from './state-machine.js';
 const MIN_BACKLOG_CHANGES = 200;
 
 export interface AttemptCallbacks {
-  /** Is called when a live replication starts to wait. See `NextBatchCallbacks`. */
-  onIdle: (error: unknown) => void;
-  /** Is called for each upload that is confirmed before the last one of its write. */
-  onConfirmed: (docs: Doc[]) => void;
+  /** Passes news to the state machine while a task is running. */
+  report: (input: Extract<Input, { type: 'idle' | 'confirmed' | 'transferring' }>) => void;
   /** Is called if a document has used up its tries, and the attempt continues with others. */
   onDocumentFailed: (error: unknown) => void;
-  /** Is called while deferred revisions are transferred, which no batch announces. */
-  onTransferring: () => void;
   /** Asks for a new attempt. The reason is logged. */
   requestRestart: (reason: string) => void;
 }
@@ -152,7 +148,7 @@ export class Attempt implements PushAttempt {
     return origin === 'feed' && !this.#hasReachedEnd;
   }
 
-  /** Call this before further work. Without any, the end of the attempt or `onIdle` has the error. */
+  /** Call this before further work. Without any, the end of the attempt or `idle` has the error. */
   #reportFailure(): void {
     const error = this.#direction.stages.waiting.takeUnreportedError();
     if (error) this.#callbacks.onDocumentFailed(error);
@@ -161,8 +157,8 @@ export class Attempt implements PushAttempt {
   async #read(isCaughtUp: boolean): Promise<TaskResult> {
     const { progress } = this.#direction.context.stats;
     if (this.#direction.stages.waiting.hasDeferred) {
-      this.#direction.hooks.onRevisionsMissing();
-      this.#callbacks.onTransferring();
+      this.#direction.status.onTransferStarted();
+      this.#callbacks.report({ type: 'transferring' });
       this.#reportFailure();
     }
     this.#reportIdlePush();
@@ -186,7 +182,7 @@ export class Attempt implements PushAttempt {
   async #reportIdle(error: unknown): Promise<void> {
     const lastBatch = this.#batch;
     if (!error) await (this.#pushCheckpoint ?? this.#checkpointer.flushEchoes());
-    if (this.#batch === lastBatch) this.#callbacks.onIdle(error);
+    if (this.#batch === lastBatch) this.#callbacks.report({ type: 'idle', error });
   }
 
   /** @throws if another tab is already downloading the changes, which ends this attempt. */
@@ -199,7 +195,7 @@ export class Attempt implements PushAttempt {
 
   async #skipChanges(seq: Seq): Promise<void> {
     await this.#advance(seq, []);
-    this.#direction.hooks.onAdvanced();
+    this.#direction.status.onAdvanced();
     this.#reportIdlePush();
     // A backlog may end with changes that are filtered out.
     if (this.#hasReachedEnd) await this.#finishCatchingUp();
@@ -232,14 +228,14 @@ export class Attempt implements PushAttempt {
       this.#rememberPull?.(diff.missing.list(), this.#pull.page);
     stats.progress.recordDiff(changes, diff.missing, diff.failed);
     if (!diff.missing.isEmpty && !this.#signal.aborted) {
-      this.#direction.hooks.onRevisionsMissing();
+      this.#direction.status.onTransferStarted();
       // Whether an upload was purged can only be told from the number of purges before it.
       target.prefetchInfo();
     }
     await (this.#push ?? this.#pull)?.recordDiff(changes, diff);
     if (this.#direction.isPush && diff.failed.length === 0 && !this.#signal.aborted) {
       const present = leavesOfAll(changes).filter((leaf) => !diff.missing.has(leaf));
-      this.#direction.hooks.onPresent(present);
+      this.#direction.status.onPresent(present);
     }
     return {
       type: 'diffed',
@@ -266,7 +262,7 @@ export class Attempt implements PushAttempt {
     const report = (confirmedDocs: Doc[]) => {
       for (const doc of confirmedDocs) reportedDocs.add(doc);
       // Listeners may change the documents, whose revisions are recorded after the write.
-      this.#callbacks.onConfirmed(confirmedDocs.map(copyIfPlain));
+      this.#callbacks.report({ type: 'confirmed', docs: confirmedDocs.map(copyIfPlain) });
     };
     const callbacks = isPush
       ? { onConfirmed: report, onFailed: this.#callbacks.onDocumentFailed }

@@ -13,23 +13,24 @@ const PLAIN_EVENTS = ['active', 'paused', 'denied', 'checkpoint'];
 
 const warnedSources = new WeakSet<object>();
 
-export interface BuiltinFallbackOptions {
-  direction: Direction;
-  /** What the plugin has replicated. It is added to the built-in replicator's results. */
-  counters: Counters;
-  /** Resolves when the checkpoint to continue from is written. Must not reject. */
-  checkpointWritten: Promise<void> | undefined;
-}
-
-/** Resolves when the built-in replicator has started. It then ends the replication. */
-export async function fallBackToBuiltin(options: BuiltinFallbackOptions): Promise<void> {
-  const { direction, counters, checkpointWritten } = options;
-  const { replication, context, hooks } = direction;
+/**
+ * Resolves when the built-in replicator has started. It then ends the replication.
+ *
+ * @param counters - What the plugin has replicated. It is added to the built-in replicator's results.
+ * @param checkpointWritten - Resolves when the checkpoint to continue from is written.
+ */
+export async function fallBackToBuiltin(
+  direction: Direction,
+  counters: Counters,
+  checkpointWritten: Promise<void> | undefined,
+): Promise<void> {
+  const { replication, context, status, hooks } = direction;
   warnOnce(direction);
   context.stats.end();
   replication.setCancelHandler(() => {});
   await checkpointWritten;
 
+  status.onBuiltinFallback();
   // `since` has been stored as the checkpoint. PouchDB checks some options with `in`.
   const builtinOptions = withoutUndefined({ ...context.options, since: undefined });
   const builtin = hooks.startBuiltinReplicator(builtinOptions);
@@ -53,7 +54,7 @@ function forwardEvents(
   direction: Direction,
   counters: Counters,
 ): void {
-  const { replication, hooks } = direction;
+  const { replication, status } = direction;
   let earlier: Counters | undefined = counters;
   const withEarlier = <Result extends Counters>(result: Result) =>
     earlier ? addCounters(result, earlier) : result;
@@ -62,7 +63,7 @@ function forwardEvents(
     replication.emit(event, value);
   };
 
-  builtin.on('active', () => hooks.onRevisionsMissing());
+  builtin.on('active', () => status.onTransferStarted());
   for (const event of PLAIN_EVENTS) builtin.on(event, (value: unknown) => emit(event, value));
   builtin.on('change', (info: Counters) => emit('change', withEarlier(info)));
   builtin.on('requestError', (error: { result: Counters }) => {

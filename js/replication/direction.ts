@@ -11,10 +11,10 @@ import {
   type ReplicateOptions,
 } from '../pouchdb-internals/members.js';
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
-import type { RevisionRef, Seq } from '../protocol/types.js';
+import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
-import type { Outcome } from '../status/status-tracker.js';
+import type { Outcome, StatusReporter } from '../status/status-tracker.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
 import { FeedGuard } from './checkpoints/feed-guard.js';
 import { OwnCheckpoint } from './checkpoints/own-checkpoint.js';
@@ -24,7 +24,7 @@ import type { FeedDeferral } from './feed-deferral.js';
 import type { PushProgress } from './push-progress.js';
 import type { CatchUpLock, DirectionName } from './tabs/catch-up-lock.js';
 
-/** Connects a direction with the other direction of a `sync`, and with the status. */
+/** Connects a direction with the other direction of a `sync`. */
 export interface DirectionHooks {
   /** Returns the source and the target for the next attempt. */
   chooseDatabases(): [Database, Database];
@@ -36,16 +36,6 @@ export interface DirectionHooks {
   letOtherDirectionStart(): void;
   /** Is called if the server's checkpoint is older than expected, so it may have been restored. */
   onRemoteBehind(): Promise<void>;
-  /** Is called when a diff has found revisions to transfer. */
-  onRevisionsMissing(): void;
-  /** Is called for each response which shows that the target has these revisions. */
-  onPresent(revisions: RevisionRef[]): void;
-  /** Is called after changes that needed no work, which no `paused` follows. */
-  onAdvanced(): void;
-  /** Is called with the error of a document that keeps failing, and with `null` once none does. */
-  onDocumentError(error: Error | null): void;
-  /** Is called with the error of requests that are still being retried, and then with `null`. */
-  onFailing(error: Error | null): void;
   /** Calls the built-in `PouchDB.replicate` with the databases of this direction. */
   startBuiltinReplicator(options: ReplicateOptions): BuiltinReplication;
   /** A one-shot replication awaits this before it completes. A rejection fails the attempt. */
@@ -69,6 +59,7 @@ export interface DirectionOptions {
   /** Only for a `sync` between a local and a remote database. */
   feedDeferral: FeedDeferral | undefined;
   pushProgress: PushProgress | undefined;
+  status: StatusReporter;
   hooks: DirectionHooks;
 }
 
@@ -85,6 +76,7 @@ export class Direction {
   readonly catchUpLock: CatchUpLock | undefined;
   readonly feedDeferral: FeedDeferral | undefined;
   readonly pushProgress: PushProgress | undefined;
+  readonly status: StatusReporter;
   readonly hooks: DirectionHooks;
   /** `undefined` unless the replication has a filter. */
   readonly ownCheckpoint: OwnCheckpoint | undefined;
@@ -97,22 +89,16 @@ export class Direction {
   #latestFeedGuard: FeedGuard | undefined;
   #hasEmittedFirst = false;
 
-  constructor({
-    context,
-    replication,
-    remoteState,
-    catchUpLock,
-    feedDeferral,
-    pushProgress,
-    hooks,
-  }: DirectionOptions) {
+  constructor(parts: DirectionOptions) {
+    const { context } = parts;
     const { source, options } = context;
-    this.replication = replication;
-    this.remoteState = remoteState;
-    this.catchUpLock = catchUpLock;
-    this.feedDeferral = feedDeferral;
-    this.pushProgress = pushProgress;
-    this.hooks = hooks;
+    this.replication = parts.replication;
+    this.remoteState = parts.remoteState;
+    this.catchUpLock = parts.catchUpLock;
+    this.feedDeferral = parts.feedDeferral;
+    this.pushProgress = parts.pushProgress;
+    this.status = parts.status;
+    this.hooks = parts.hooks;
     this.#parts = this.#createParts(context);
     this.ownCheckpoint = options.filter ? new OwnCheckpoint() : undefined;
     this.activeTask = new ActiveTask(source, isLive(options));
@@ -150,7 +136,7 @@ export class Direction {
     if (plainRemote) stats.recordEngineFallback(plainRemote.reason);
     const stages = createStages(context, {
       retriesInBackground: isLive(options) && Boolean(options.retry),
-      onWritten: (revisions) => this.hooks.onPresent(revisions),
+      onWritten: (revisions) => this.status.onPresent(revisions),
     });
     const restoreDetector = new RestoreDetector(target, builtinReadSize(options.batch_size));
     return { context, stages, restoreDetector };

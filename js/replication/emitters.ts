@@ -11,6 +11,8 @@ import type {
 } from '../pouchdb-internals/members.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { callListener, type Listener } from '../util/listeners.js';
+import { createCounters } from './state-machine.js';
+import type { DirectionName } from './tabs/catch-up-lock.js';
 
 type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;
 
@@ -40,8 +42,6 @@ export interface EmitterClasses {
   Replication: new (databases: PouchInstance[], callback?: Callback) => Replication;
   Sync: new (push: Replication, pull: Replication, isLive: boolean, callback?: Callback) => Sync;
 }
-
-type DirectionName = 'push' | 'pull';
 
 type Activity = { type: 'starting' | 'active' } | { type: 'paused'; error: unknown };
 
@@ -250,15 +250,5 @@ function toCancelledResult(error: unknown): object {
 /** The result of a replication that was cancelled before it started. */
 function createUnstartedResult(): object {
   const now = new Date().toISOString();
-  return {
-    ok: true,
-    start_time: now,
-    docs_read: 0,
-    docs_written: 0,
-    doc_write_failures: 0,
-    errors: [],
-    last_seq: 0,
-    status: 'cancelled',
-    end_time: now,
-  };
+  return { ok: true, start_time: now, ...createCounters(), status: 'cancelled', end_time: now };
 }

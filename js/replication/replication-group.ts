@@ -220,14 +220,14 @@ class ReplicationGroup {
       stats: direction.stats,
       log: this.#log.child(target.isRemote ? 'push' : 'pull'),
     };
-    const { replication } = direction;
     const replicator = new Replicator({
       context,
-      replication,
+      replication: direction.replication,
       remoteState: this.#remoteState,
       catchUpLock: this.#catchUpLock,
       feedDeferral: this.#feedDeferral,
       pushProgress: this.#pushProgress,
+      status: this.#status.reporterOf(direction),
       hooks,
     });
     this.#replicators.set(direction, replicator);
@@ -248,19 +248,8 @@ class ReplicationGroup {
       waitForTurn: () => turn,
       letOtherDirectionStart,
       onRemoteBehind: () => this.#onRemoteBehind(direction),
-      onRevisionsMissing: () => this.#status.onTransferStarted(direction),
-      onPresent: (revisions) => {
-        if (direction === this.#push) this.#status.onUploadsConfirmed(revisions);
-      },
-      onAdvanced: () => {
-        if (direction === this.#push) this.#status.onPushAdvanced();
-      },
-      onDocumentError: (error) => this.#status.setDocumentError(direction, error),
-      onFailing: (error) => this.#status.setFailing(direction, error),
-      startBuiltinReplicator: (builtinOptions) => {
-        this.#status.onBuiltinFallback(direction);
-        return builtinReplicate.call(PouchDB, source, target, builtinOptions);
-      },
+      startBuiltinReplicator: (builtinOptions) =>
+        builtinReplicate.call(PouchDB, source, target, builtinOptions),
       beforeComplete: async (signal) => {
         await this.#repeatLostPush(direction, signal);
         await this.#status.settled();
@@ -292,12 +281,13 @@ class ReplicationGroup {
     if (!repeat || !this.#push || restoreCount <= this.#restoreCountAtPush) return;
     // `now` selects nothing from before the call, and a later `now` would skip the edits since.
     if (isRelativeSeq(this.#push.options.since)) return;
-    this.#status.onTransferStarted(pull);
+    const status = this.#status.reporterOf(pull);
+    status.onTransferStarted();
     const push = repeat(this.#push);
     onAbort(signal, () => push.cancel());
     await push;
     throwIfAborted(signal);
-    this.#status.onTransferEnded(pull);
+    status.onTransferEnded();
   }
 
   #onStopped(direction: DirectionParams): void {
@@ -314,7 +304,7 @@ class ReplicationGroup {
     const hasCompleted = outcome.event === 'complete' && outcome.value.status === 'complete';
     if (hasCompleted && direction === this.#push && this.#remoteState)
       this.#restoreCountAtPush = this.#remoteState.restoreCount;
-    this.#status.onEnded(direction, outcome);
+    this.#status.reporterOf(direction).onEnded(outcome);
     if (!this.#status.hasEnded) return undefined;
     const locals = this.#databases.filter(isLocal);
     const closing = locals.flatMap((local) => local.pendingWrites.close() ?? []);

@@ -33,7 +33,6 @@ import { RollbackError } from './checkpoints/restore-detector.js';
 import { Direction, type DirectionOptions } from './direction.js';
 import {
   type CheckpointInfo,
-  type Counters,
   createMachine,
   type Effect,
   type Failure,
@@ -147,12 +146,12 @@ export class Replicator {
    * Stops all work of the attempt, except for writing the checkpoint of what it has transferred.
    */
   #abortAttempt(): void {
-    const { hooks, activeTask } = this.#direction;
+    const { hooks, status, activeTask } = this.#direction;
     const controller = this.#controller;
     this.#controller = createAbortController();
     controller.abort();
     if (this.#state.phase.name !== 'starting') hooks.letOtherDirectionStart();
-    if (this.#state.phase.name === 'starting') hooks.onFailing(null);
+    if (this.#state.phase.name === 'starting') status.setFailing(null);
     else for (const clock of this.#plainClocks) clock.end(this.#fallback);
     if (!isStopping(this.#state)) return;
     activeTask.remove();
@@ -161,7 +160,12 @@ export class Replicator {
 
   #runEffect(effect: Effect, attempt: number): void {
     if (effect.type === 'emit') this.#emit(effect.event);
-    else if (effect.type === 'fallBackToBuiltin') void this.#fallBackToBuiltin(effect.counters);
+    else if (effect.type === 'fallBackToBuiltin')
+      void fallBackToBuiltin(
+        this.#direction,
+        effect.counters,
+        this.#startup?.waitForFinalCheckpoint(),
+      );
     else if (effect.type === 'complete') this.#complete(effect.result);
     else if (effect.type === 'fail') void this.#fail(effect.failure);
     else void this.#runAndDispatch(effect, attempt);
@@ -197,12 +201,10 @@ export class Replicator {
     this.#startup = new AttemptStartup({
       direction: this.#direction,
       isRetry: attempt > 1,
-      onIdle: (error) => this.#dispatch({ type: 'idle', error, attempt }),
-      onConfirmed: (docs) => this.#dispatch({ type: 'confirmed', docs, attempt }),
+      report: (input) => this.#dispatch({ ...input, attempt }),
       onDocumentFailed: (error) => {
         if (!signal.aborted) this.#reportDocumentFailure(error);
       },
-      onTransferring: () => this.#dispatch({ type: 'transferring', attempt }),
       onError: (error) => void this.#handleError(error, attempt),
       requestRestart: (reason) => this.restart(reason),
       signal,
@@ -216,16 +218,16 @@ export class Replicator {
   /** Tells the app of a failure that a lower layer is still retrying. */
   #watchFailures(attempt: number, signal: AbortSignal): void {
     const { source, target, options } = this.#direction.context;
-    const { hooks } = this.#direction;
+    const { status } = this.#direction;
     const watcher = {
       retries: Boolean(options.retry),
       onFailing: (error: unknown) => {
-        hooks.onFailing(toPublicError(failureOf(this.#state, error)));
+        status.setFailing(toPublicError(failureOf(this.#state, error)));
         this.#dispatch({ type: 'failing', error, attempt });
       },
       onTrying: () => this.#dispatch({ type: 'resumed', attempt }),
       onRecovered: () => {
-        hooks.onFailing(null);
+        status.setFailing(null);
         this.#dispatch({ type: 'resumed', attempt });
       },
     };
@@ -412,7 +414,7 @@ export class Replicator {
     if (error === this.#documentError) return;
     this.#documentError = error;
     const publicError = error === undefined ? null : toPublicError(failureOf(this.#state, error));
-    this.#direction.hooks.onDocumentError(publicError);
+    this.#direction.status.setDocumentError(publicError);
   }
 
   #emitCheckpoints(infos: CheckpointInfo[]): void {
@@ -450,11 +452,6 @@ export class Replicator {
   #setPublicState(publicState: MachineState['publicState']): void {
     const { replication } = this.#direction;
     if (!replication.cancelled) replication.state = publicState;
-  }
-
-  #fallBackToBuiltin(counters: Counters): Promise<void> {
-    const checkpointWritten = this.#startup?.waitForFinalCheckpoint();
-    return fallBackToBuiltin({ direction: this.#direction, counters, checkpointWritten });
   }
 
   #complete(result: ReplicationResult): void {

@@ -478,7 +478,7 @@ function withLastSeq(state: MachineState, lastSeq: Seq): MachineState {
   return { ...state, counters: { ...state.counters, last_seq: lastSeq } };
 }
 
-function createCounters(): Counters {
+export function createCounters(): Counters {
   return { docs_read: 0, docs_written: 0, doc_write_failures: 0, errors: [], last_seq: 0 };
 }
 

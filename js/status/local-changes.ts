@@ -9,16 +9,10 @@ import { createAbortController, onAbort } from '../util/async.js';
 
 const sharedFeeds = new WeakMap<PouchInstance, SharedFeed>();
 
-export interface LocalChangeListener {
-  onChange(): void;
-  /** No further change is reported after this. */
-  onError(error: unknown): void;
-}
-
-/** Calls `listener` after each change of a local database, until `signal` aborts. */
+/** Calls `listener` after each change of a local database, until `signal` aborts or it fails. */
 export function watchLocalChanges(
   local: PouchDatabase,
-  listener: LocalChangeListener,
+  listener: () => void,
   signal: AbortSignal,
 ): void {
   const existing = sharedFeeds.get(local.pouch);
@@ -29,7 +23,7 @@ export function watchLocalChanges(
 
 class SharedFeed {
   readonly #local: PouchDatabase;
-  readonly #listeners = new Set<LocalChangeListener>();
+  readonly #listeners = new Set<() => void>();
   readonly #controller = createAbortController();
   /** Is set while the feed has listeners. */
   #endReservation: (() => void) | undefined;
@@ -43,13 +37,13 @@ class SharedFeed {
     return !this.#controller.signal.aborted;
   }
 
-  add(listener: LocalChangeListener, signal: AbortSignal): void {
+  add(listener: () => void, signal: AbortSignal): void {
     this.#endReservation ??= reserveListeners(this.#local.pouch, LISTENERS_PER_FEED);
     this.#listeners.add(listener);
     onAbort(signal, () => this.#remove(listener));
   }
 
-  #remove(listener: LocalChangeListener): void {
+  #remove(listener: () => void): void {
     this.#listeners.delete(listener);
     if (this.#listeners.size > 0) return;
     if (this.#local.canCloseLiveFeeds) this.#controller.abort();
@@ -63,14 +57,14 @@ class SharedFeed {
     const feed = this.#local.pouch.changes({ since, live: true, return_docs: false });
     onAbort(this.#controller.signal, () => feed.cancel?.());
     feed.on?.('change', () => {
-      for (const listener of Array.from(this.#listeners)) listener.onChange();
+      for (const listener of Array.from(this.#listeners)) listener();
     });
     const fail = (error: unknown) => this.#fail(error);
     void feed.then(() => fail(new Error('the feed was closed')), fail);
   }
 
   #fail(error: unknown): void {
+    if (this.isOpen) this.#local.log.debug('Watching local edits failed', error);
     this.#controller.abort();
-    for (const listener of Array.from(this.#listeners)) listener.onError(error);
   }
 }

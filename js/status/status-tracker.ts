@@ -36,7 +36,7 @@ const STATE_PRIORITY: State[] = [
 export type Outcome =
   { event: 'complete'; value: { status: string } } | { event: 'error'; value: Error };
 
-export interface TrackedDirection {
+interface TrackedDirection {
   replication: EventEmitter & { readonly cancelled: boolean };
   options: ReplicateOptions;
   stats: StatsCollector;
@@ -58,13 +58,33 @@ export interface StatusTrackerOptions {
   pluginOptions: Options;
 }
 
+/** What a direction tells the status, apart from its events. */
+export interface StatusReporter {
+  /** Call this as soon as revisions are known that the target lacks. */
+  onTransferStarted(): void;
+  /** Call this after a transfer that no `paused` event follows. */
+  onTransferEnded(): void;
+  /** Call this for each response which shows that the target has these revisions. */
+  onPresent(revisions: RevisionRef[]): void;
+  /** Call this after changes that needed no work, which no `paused` follows. */
+  onAdvanced(): void;
+  /** Shows the error of a document that keeps failing, even in the state `syncing`. */
+  setDocumentError(error: Error | null): void;
+  /** Shows the error of requests that are still being retried. `null` ends that. */
+  setFailing(error: Error | null): void;
+  /** Call this when the built-in replicator takes over, which records no progress and no uploads. */
+  onBuiltinFallback(): void;
+  /** Call this before the last event. */
+  onEnded(outcome: Outcome): void;
+}
+
 interface Failing {
   /** `undefined` while a transfer is under way again. */
   state: State | undefined;
   error: Error;
 }
 
-interface DirectionStatus {
+interface DirectionStatus extends TrackedDirection {
   state: State;
   error: Error | null;
   /** The error of a document that keeps failing. It outlasts the transfer of others. */
@@ -73,7 +93,6 @@ interface DirectionStatus {
   failing?: Failing;
   /** When it last failed, as a value of `performance.now()`, unless it has made progress since. */
   failedAt?: number;
-  readonly stats: StatsCollector;
   readonly isPush: boolean;
   /** The built-in replicator has taken over, so the progress is unknown. */
   usesBuiltin?: boolean;
@@ -155,49 +174,32 @@ export class StatusTracker {
     if (direction) this.#setState(direction, 'syncing');
   }
 
-  /** Call this as soon as a direction knows of revisions that its target lacks. */
-  onTransferStarted(tracked: TrackedDirection): void {
-    const direction = this.#statusOf(tracked);
-    if (direction) this.#setState(direction, 'syncing');
-  }
-
-  /** Call this after a transfer that no `paused` event follows. */
-  onTransferEnded(tracked: TrackedDirection): void {
-    const direction = this.#statusOf(tracked);
-    if (direction) this.#onCaughtUp(direction);
-  }
-
-  /** Call this before a direction emits its last event. */
-  onEnded(tracked: TrackedDirection, { event, value }: Outcome): void {
-    const direction = this.#statusOf(tracked);
-    if (!direction) return;
-    this.#runningCount -= 1;
-    direction.failing = undefined;
-    // A `sync` reports an error without waiting for its other direction.
-    if (event === 'error' || this.hasEnded) {
-      this.#counter?.stop();
-      this.#isFinal = true;
-    }
-    if (event === 'error' && !tracked.replication.cancelled) this.#setError(direction, value);
-    else if (event === 'error' || value.status === 'cancelled')
-      this.#setState(direction, 'stopped');
-    else this.#update();
-  }
-
-  /** Shows the error of a document that keeps failing, even in the state `syncing`. */
-  setDocumentError(tracked: TrackedDirection, error: Error | null): void {
-    const direction = this.#statusOf(tracked);
-    if (!direction) return;
-    direction.documentError = error;
-    this.#publish();
-  }
-
-  /** Shows the error of requests that are still being retried. `null` ends that. */
-  setFailing(tracked: TrackedDirection, error: Error | null): void {
-    const direction = this.#statusOf(tracked);
-    if (!direction || (!error && !direction.failing)) return;
-    direction.failing = error ? { state: this.#stateAfter(direction, error), error } : undefined;
-    this.#publish();
+  reporterOf({ stats }: TrackedDirection): StatusReporter {
+    const direction = this.#directions.find((candidate) => candidate.stats === stats);
+    if (!direction) throw new RangeError('The direction is not tracked');
+    return {
+      onTransferStarted: () => this.#setState(direction, 'syncing'),
+      onTransferEnded: () => this.#onCaughtUp(direction),
+      onPresent: (revisions) => {
+        if (direction.isPush && !this.hasEnded) this.#counter?.subtract(revisions);
+      },
+      onAdvanced: () => {
+        if (direction.isPush && this.#transferState === 'up-to-date') this.#counter?.confirm();
+      },
+      setDocumentError: (error) => {
+        direction.documentError = error;
+        this.#publish();
+      },
+      setFailing: (error) => {
+        if (!error && !direction.failing) return;
+        direction.failing = error
+          ? { state: this.#stateAfter(direction, error), error }
+          : undefined;
+        this.#publish();
+      },
+      onBuiltinFallback: () => this.#onBuiltinFallback(direction),
+      onEnded: (outcome) => this.#onEnded(direction, outcome),
+    };
   }
 
   /**
@@ -209,20 +211,21 @@ export class StatusTracker {
     if (this.#transferState === 'up-to-date') await this.#counter?.settled();
   }
 
-  /** Call this when the push has advanced, and no `paused` event follows soon. */
-  onPushAdvanced(): void {
-    if (this.#transferState === 'up-to-date') this.#counter?.confirm();
+  #onEnded(direction: DirectionStatus, { event, value }: Outcome): void {
+    this.#runningCount -= 1;
+    direction.failing = undefined;
+    // A `sync` reports an error without waiting for its other direction.
+    if (event === 'error' || this.hasEnded) {
+      this.#counter?.stop();
+      this.#isFinal = true;
+    }
+    if (event === 'error' && !direction.replication.cancelled) this.#setError(direction, value);
+    else if (event === 'error' || value.status === 'cancelled')
+      this.#setState(direction, 'stopped');
+    else this.#update();
   }
 
-  /** Call this when a response to the push shows that the server has these revisions. */
-  onUploadsConfirmed(revisions: RevisionRef[]): void {
-    if (!this.hasEnded) this.#counter?.subtract(revisions);
-  }
-
-  /** Call this when the built-in replicator takes over, which records no progress and no uploads. */
-  onBuiltinFallback(tracked: TrackedDirection): void {
-    const direction = this.#statusOf(tracked);
-    if (!direction) return;
+  #onBuiltinFallback(direction: DirectionStatus): void {
     direction.usesBuiltin = true;
     direction.failing = undefined;
     if (direction.isPush) {
@@ -232,13 +235,10 @@ export class StatusTracker {
     this.#publish();
   }
 
-  #statusOf({ stats }: TrackedDirection): DirectionStatus | undefined {
-    return this.#directions.find((direction) => direction.stats === stats);
-  }
-
-  #track({ replication, stats }: TrackedDirection, isPush: boolean): DirectionStatus {
+  #track(tracked: TrackedDirection, isPush: boolean): DirectionStatus {
+    const { replication, stats } = tracked;
     const state = replication.cancelled ? 'stopped' : 'connecting';
-    const direction: DirectionStatus = { state, error: null, stats, isPush };
+    const direction: DirectionStatus = { ...tracked, state, error: null, isPush };
 
     // The listeners are prepended, so that the app's listeners see the status that their event
     // causes.

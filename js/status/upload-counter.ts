@@ -242,8 +242,7 @@ export class UploadCounter {
   #countAfterEachEdit(): () => void {
     const { local } = this.#options.remoteState;
     const controller = new AbortController();
-    const onError = local.log.ignoreFailureOf('Watching local edits');
-    watchLocalChanges(local, { onChange: () => this.count(), onError }, controller.signal);
+    watchLocalChanges(local, () => this.count(), controller.signal);
     const removeRecordsListener = onRecordsChange(local.pouch, () => this.#onRecordsChange());
     return () => {
       controller.abort();

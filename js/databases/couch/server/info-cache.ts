@@ -108,7 +108,7 @@ export class InfoCache {
   async #fetch(): Promise<DatabaseInfo> {
     const { pouch, endpoint, client, requests } = this.#options;
     // Otherwise, a 401 may only mean that a session has expired.
-    const isRefusalFinal = usesBasicAuth(endpoint.headers) || client.isLoggedIn;
+    const isRefusalFinal = usesBasicAuth(endpoint.headers) || client.login.isAccepted;
     const response = this.#skipsSetup
       ? await requests.getOptional(endpoint.baseUrl, OPERATION, OPTIONAL_RETRY_MS)
       : await requests.getWithRetries(endpoint.baseUrl, { operation: OPERATION });

@@ -120,7 +120,7 @@ export abstract class Server extends Database {
 
   /** Whether requests are known to have a password, from PouchDB or from the app's `fetch`. */
   get usesPassword(): boolean {
-    return usesBasicAuth(this.#options.endpoint.headers) || this.client.hasSentPassword;
+    return usesBasicAuth(this.#options.endpoint.headers) || this.client.login.hasSentPassword;
   }
 
   override get whyUnusable(): string | undefined {
