@@ -1,6 +1,5 @@
 /// <reference types="pouchdb-core" preserve="true" />
 /// <reference types="pouchdb-replication" preserve="true" />
-import type { EventEmitter } from './pouchdb-internals/members.js';
 
 // The types of the public API. The package's declarations and docs/api.md are generated from this
 // file and from index.ts.

@@ -18,16 +18,16 @@ import {
   markAsNetworkError,
 } from '../http/error-classes.js';
 import type { FailureClock, Work } from '../http/failure-clock.js';
-import { retryAfterOf } from '../http/retry-after.js';
 import { MAX_RETRY_DELAY_MS, retryDelay } from '../http/retry.js';
+import { retryAfterOf } from '../http/retry-after.js';
 import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.js';
 import { isLive } from '../pouchdb-internals/members.js';
 import { formatSeq } from '../protocol/sequences.js';
 import { createAbortController, Notifier, resolveWithin, sleep } from '../util/async.js';
 import { isRecord } from '../util/guards.js';
 import { canonicalUrl } from '../util/url.js';
-import { AttemptStartup } from './attempt-startup.js';
 import type { Attempt } from './attempt.js';
+import { AttemptStartup } from './attempt-startup.js';
 import { fallBackToBuiltin } from './builtin-fallback.js';
 import { RollbackError } from './checkpoints/restore-detector.js';
 import { Direction, type DirectionOptions } from './direction.js';

@@ -1,12 +1,5 @@
 // One request that the planner has issued. The code that sends it reports back through this object.
-import type {
-  Engine,
-  EngineFetch,
-  ItemResult,
-  Lookup,
-  MultipartHost,
-  RequestPlan,
-} from '../../../pkg/engine.js';
+import type { Engine, EngineFetch, ItemResult, RequestPlan } from '../../../pkg/engine.js';
 import { CutoffError } from '../../http/body.js';
 import { JSON_HEADERS, type RequestBody, type RequestSettings } from '../../http/types.js';
 import { throwIfAborted } from '../../util/async.js';

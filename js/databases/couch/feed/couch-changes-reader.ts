@@ -29,7 +29,7 @@ export class CouchChangesReader implements ChangesReader {
   #failure: { error: unknown } | undefined;
 
   constructor(options: CouchReaderOptions) {
-    const { source, changesOptions, since, batchSize } = options;
+    const { changesOptions, since, batchSize } = options;
     const { isFiltered } = buildChangesRequest(changesOptions);
     const buffer = new ChangeBuffer(since, batchSize);
     const sizer = new PageSizer(batchSize, isFiltered);
