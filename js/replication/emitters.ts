@@ -147,6 +147,7 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
       push: { type: 'starting' },
       pull: { type: 'starting' },
     };
+    #isActive = false;
 
     constructor(
       push: Directions['push'],
@@ -189,18 +190,23 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
       replication.on('first', (info: unknown) => this.emit('first', info));
       replication.on('active', () => {
         this.#activities[direction] = { type: 'active' };
-        const other = this.#activities[otherDirection];
-        if (other.type !== 'active' && !this.canceled) this.emit('active', { direction });
+        this.#emitActive(direction);
       });
       replication.on('paused', (error: unknown) => {
         this.#activities[direction] = { type: 'paused', error };
         const other = this.#activities[otherDirection];
-        if (other.type === 'paused') this.emit('paused', error ?? other.error);
-        if (other.type === 'paused' || !error) return;
-        this.emit('paused', error);
-        if (other.type === 'active' && !this.canceled)
-          this.emit('active', { direction: otherDirection });
+        if (other.type !== 'paused' && !error) return;
+        this.#isActive = false;
+        this.emit('paused', other.type === 'paused' ? (error ?? other.error) : error);
+        if (other.type === 'active') this.#emitActive(otherDirection);
       });
+    }
+
+    /** As in PouchDB, there is always a `paused` between two of these events. */
+    #emitActive(direction: DirectionName): void {
+      if (this.#isActive || this.canceled) return;
+      this.#isActive = true;
+      this.emit('active', { direction });
     }
 
     #complete(result: object, callback: Callback | undefined): object {
