@@ -13,9 +13,9 @@ import {
 import type { Server } from '../databases/couch/server/server.js';
 import { openDatabase, serverOf } from '../databases/open.js';
 import { isSupportedRuntime } from '../platform/environment.js';
-import { detectBuild } from '../pouchdb-internals/detect-build.js';
 import {
   type BulkGetQuery,
+  detectBuild,
   isPouchInstance,
   type PouchInstance,
 } from '../pouchdb-internals/members.js';

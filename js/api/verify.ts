@@ -9,12 +9,12 @@ import { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import { assertLocal, assertRemote, assertValid, scanPending } from '../pending/find-pending.js';
 import { compareLeaves, type ComparisonParams } from '../pending/leaf-comparison.js';
 import { RemoteState } from '../pending/remote-state.js';
-import { detectBuild } from '../pouchdb-internals/detect-build.js';
-import type {
-  DatabaseArgument,
-  DatabaseOptions,
-  PouchConstructor,
-  PouchInstance,
+import {
+  type DatabaseArgument,
+  type DatabaseOptions,
+  detectBuild,
+  type PouchConstructor,
+  type PouchInstance,
 } from '../pouchdb-internals/members.js';
 import { normalizeOptions } from '../pouchdb-internals/replication-options.js';
 import type { VerifyOptions, VerifyResult } from '../public-types.js';

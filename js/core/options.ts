@@ -29,8 +29,8 @@ export function isLargeBatchSize(batchSize: number | undefined): boolean {
   return batchSize !== undefined && batchSize > BUILTIN_BATCH_SIZE;
 }
 
-/** The longest delay that `setTimeout` accepts. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
+/** `setTimeout` fires at once for a longer delay. */
+export const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** A day. Multiples of a longer `timeout` would exceed {@link MAX_TIMER_MS}. */
 const MAX_APP_TIMEOUT_MS = 86_400_000;

@@ -11,7 +11,7 @@ import type { Liveness } from './liveness.js';
 import { LockoutGuard } from './lockout-guard.js';
 import { withSlotRevocation } from './longpoll-slots.js';
 import { withLiveness, withLockoutGuard, withTokenRenewal } from './middleware.js';
-import { canCheckConnections, withConnectionCheck, withFirstContact } from './repeated-gets.js';
+import { canCheckConnections, FirstContact, withConnectionCheck } from './repeated-gets.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
 import type { AdapterInit, ClientInit, HttpResponse, Send } from './types.js';
 
@@ -36,7 +36,7 @@ export class HttpClient {
   readonly login: Pick<LockoutGuard, 'isAccepted' | 'hasSentPassword'>;
   readonly #options: HttpClientOptions;
   readonly #lockoutGuard: LockoutGuard;
-  readonly #sendThroughSteps: Send;
+  readonly #firstContact: FirstContact;
   /** Aborts all requests except those for checkpoints. */
   #requestController = createAbortController();
   /** Aborts later than `#requestController`, so that the final checkpoint can be written. */
@@ -61,8 +61,7 @@ export class HttpClient {
     send = withLiveness(send, liveness);
     send = withLockoutGuard(send, this.#lockoutGuard, liveness, databaseUrl);
     if (transport.usesAppFetch) send = withTokenRenewal(send, this.#lockoutGuard);
-    send = withFirstContact(send, liveness);
-    this.#sendThroughSteps = send;
+    this.#firstContact = new FirstContact(send, liveness);
   }
 
   /** Aborts when the client is closed or its connections are reset. */
@@ -159,7 +158,7 @@ export class HttpClient {
       if (deadline.hasTimedOut) this.liveness.markConnectionsStale();
     });
     const context = contextOf(url, init);
-    return this.#sendThroughSteps(url, { ...init, settings, signal, deadline, context });
+    return this.#firstContact.send(url, { ...init, settings, signal, deadline, context });
   }
 
   async #transmit(

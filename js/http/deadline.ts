@@ -4,13 +4,11 @@
 // ones, also those of other databases. It is not stalled while that queue moves. The wait is bounded,
 // because later requests and the heartbeats of a feed do not count.
 import { abortedError, type RequestContext, requestError } from '../core/errors.js';
+import { MAX_TIMER_MS } from '../core/options.js';
 import { unrefTimer } from '../platform/environment.js';
 import { startTimeout, type Timer } from '../platform/timers.js';
 import { onAbort } from '../util/async.js';
 import { originOf } from '../util/url.js';
-
-/** `setTimeout` fires at once for a longer delay. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** What a request shows about the queue of its origin. Times are values of `performance.now()`. */
 interface QueueEntry {
@@ -20,15 +18,6 @@ interface QueueEntry {
   movedAt: number;
   /** When it was sent, or later while the app's `fetch` may be holding it back. */
   heldUntil: number;
-}
-
-interface RequestState {
-  /** The start of the current step, the end of a suspension, or the latest data. */
-  idleSince: number;
-  /** Above zero while the plugin itself makes the request wait. */
-  suspensionCount: number;
-  /** The requests to the origin that were open when it was sent, including itself. */
-  queue: readonly QueueEntry[];
 }
 
 export interface DeadlineOptions {
@@ -45,22 +34,17 @@ type Limits = Pick<DeadlineOptions, 'timeoutMs' | 'graceMs'>;
 
 const openRequests = new Set<QueueEntry>();
 
-/** Returns the time at which a request counts as stalled, unless something happens before. */
-function computeDeadline(state: RequestState, timeoutMs: number): number {
-  if (state.suspensionCount > 0) return Infinity;
-  const lastActiveAt = state.queue.reduce(
-    (time, { movedAt, heldUntil }) => Math.max(time, movedAt, heldUntil),
-    state.idleSince,
-  );
-  return lastActiveAt + timeoutMs;
-}
-
 /** The timeout of one request. Call {@link run} for each step, and in any case {@link end}. */
 export class Deadline {
   readonly #options: DeadlineOptions;
   readonly #controller = new AbortController();
   readonly #unlink: () => void;
-  readonly #state: RequestState = { idleSince: 0, suspensionCount: 0, queue: [] };
+  /** The start of the current step, the end of a suspension, or the latest data. */
+  #idleSince = 0;
+  /** Above zero while the plugin itself makes the request wait. */
+  #suspensionCount = 0;
+  /** The requests to the origin that were open when it was sent, including itself. */
+  #queue: readonly QueueEntry[] = [];
   /** That of the latest try. */
   #entry: QueueEntry | undefined;
   #hasTimedOut = false;
@@ -94,7 +78,7 @@ export class Deadline {
     const { timeoutMs, graceMs = 0 } = limits;
     if (signal.aborted) throw abortedError(context);
     let timeoutError: Error | undefined;
-    this.#state.idleSince = performance.now();
+    this.#idleSince = performance.now();
     this.#watch(timeoutMs, () => {
       const reason = `no response for ${timeoutMs / 1000} s`;
       timeoutError = requestError(context, reason, { code: 'fast_sync_stalled' });
@@ -118,12 +102,12 @@ export class Deadline {
 
   /** Waits for `task`, and does not count that time. */
   async suspendDuring<T>(task: Promise<T>): Promise<T> {
-    this.#state.suspensionCount += 1;
+    this.#suspensionCount += 1;
     try {
       return await task;
     } finally {
-      this.#state.suspensionCount -= 1;
-      this.#state.idleSince = performance.now();
+      this.#suspensionCount -= 1;
+      this.#idleSince = performance.now();
     }
   }
 
@@ -154,7 +138,7 @@ export class Deadline {
     this.#leaveQueue();
     this.#entry = entry;
     openRequests.add(entry);
-    this.#state.queue = listOpenRequests(origin);
+    this.#queue = listOpenRequests(origin);
     await response;
     entry.movedAt = performance.now();
     entry.heldUntil = sentAt;
@@ -162,7 +146,7 @@ export class Deadline {
   }
 
   recordData(): void {
-    this.#state.idleSince = performance.now();
+    this.#idleSince = performance.now();
     if (this.#entry?.isAttachment) this.#entry.movedAt = performance.now();
   }
 
@@ -177,6 +161,15 @@ export class Deadline {
     this.#leaveQueue();
   }
 
+  /** The timeout counts from this time. */
+  get #lastActiveAt(): number {
+    if (this.#suspensionCount > 0) return Infinity;
+    return this.#queue.reduce(
+      (time, { movedAt, heldUntil }) => Math.max(time, movedAt, heldUntil),
+      this.#idleSince,
+    );
+  }
+
   #leaveQueue(): void {
     if (!this.#entry) return;
     this.#entry.heldUntil = Math.min(this.#entry.heldUntil, performance.now());
@@ -187,7 +180,7 @@ export class Deadline {
   #watch(timeoutMs: number, onTimeout: () => void, remainingMs = timeoutMs): void {
     if (timeoutMs > MAX_TIMER_MS) return;
     const check = () => {
-      const leftMs = computeDeadline(this.#state, timeoutMs) - performance.now();
+      const leftMs = this.#lastActiveAt + timeoutMs - performance.now();
       if (leftMs > 0) this.#watch(timeoutMs, onTimeout, Math.ceil(leftMs));
       else if (this.#toleratesTimeout?.()) this.#watch(timeoutMs, onTimeout);
       else onTimeout();

@@ -86,12 +86,7 @@ async function tryWithShortTimeouts(
 }
 
 /** Repeats a GET for as long as the server may be starting. */
-export function withFirstContact(send: Send, liveness: Liveness): Send {
-  const firstContact = new FirstContact(send, liveness);
-  return (url, init) => firstContact.send(url, init);
-}
-
-class FirstContact {
+export class FirstContact {
   readonly #send: Send;
   readonly #liveness: Liveness;
   #pendingCount = 0;

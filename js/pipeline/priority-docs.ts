@@ -3,7 +3,6 @@
 //
 // These documents do not advance the checkpoint. If anything fails here, they arrive with the
 // others.
-import type { Downloader } from '../databases/common/downloader.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
@@ -28,46 +27,29 @@ export interface PriorityDocsParams {
 
 /** Fetches and writes the documents, and returns those revisions that the target is sure to have. */
 export async function replicatePriorityDocs(params: PriorityDocsParams): Promise<RevisionRef[]> {
-  const { context, first } = params;
+  const { context, stages, first, observer, signal } = params;
   const rows = await context.source.listPriorityDocs(first, context);
-  if (!rows || params.signal.aborted) return [];
-  const controller = createChildController(params.signal);
+  if (!rows || signal.aborted) return [];
+  const diff = await stages.diff(rows, signal);
+  await observer?.recordDiff(rows, diff);
+  const stored = leavesOfAll(rows).filter((leaf) => !diff.missing.has(leaf));
+
+  const controller = createChildController(signal);
+  const options = { defersFiles: context.pluginOptions.filesLast, signal: controller.signal };
+  const downloader = context.source.createDownloader(context, options);
+  const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
   try {
-    const defersFiles = context.pluginOptions.filesLast;
-    const downloader = context.source.createDownloader(context, {
-      defersFiles,
-      signal: controller.signal,
-    });
-    return await transfer(rows, downloader, params);
+    const job = downloader.enqueue(diff.missing.list());
+    while (job.hasMore && !signal.aborted) {
+      const { docs } = await job.next(false);
+      if (docs.length === 0) continue;
+      await observer?.recordDownload(docs);
+      const result = await stages.writer.write({ docs, signal, restoreAttachments });
+      // With `new_edits: false`, `bulkDocs` reports only failures.
+      if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
+    }
+    return stored;
   } finally {
     controller.abort();
   }
-}
-
-async function transfer(
-  rows: DocLeaves[],
-  downloader: Downloader,
-  params: PriorityDocsParams,
-): Promise<RevisionRef[]> {
-  const { stages, observer, signal } = params;
-  const diff = await stages.diff(rows, signal);
-  await observer?.recordDiff(rows, diff);
-  const { missing } = diff;
-  const stored = leavesOfAll(rows).filter((leaf) => !missing.has(leaf));
-
-  const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
-  const write = async (docs: Doc[]) => {
-    if (docs.length === 0) return;
-    await observer?.recordDownload(docs);
-    const result = await stages.writer.write({ docs, signal, restoreAttachments });
-    // With `new_edits: false`, `bulkDocs` reports only failures.
-    if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
-  };
-
-  const job = downloader.enqueue(missing.list());
-  while (job.hasMore && !signal.aborted) {
-    const { docs } = await job.next(false);
-    await write(docs);
-  }
-  return stored;
 }

@@ -8,9 +8,9 @@ import { isLocal, openDatabase, usableDatabaseOf } from '../databases/open.js';
 import { RemoteState } from '../pending/remote-state.js';
 import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';
-import { detectBuild } from '../pouchdb-internals/detect-build.js';
 import {
   type BuiltinReplicate,
+  detectBuild,
   type EventEmitter,
   isLive,
   type PouchConstructor,

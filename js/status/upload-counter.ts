@@ -3,13 +3,11 @@
 import { serverOf } from '../databases/open.js';
 import { type PendingScan, scanPending } from '../pending/find-pending.js';
 import { onRecordsChange } from '../pending/record-events.js';
-import { RecordRepair } from '../pending/record-repair.js';
-import type { RemoteState } from '../pending/remote-state.js';
+import { RecordRepair, type RecordRepairOptions } from '../pending/record-repair.js';
 import { startInterval } from '../platform/timers.js';
-import { isLive, type ReplicateOptions } from '../pouchdb-internals/members.js';
+import { isLive } from '../pouchdb-internals/members.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../protocol/types.js';
-import type { Options } from '../public-types.js';
 import { createAbortController, sleep } from '../util/async.js';
 import { watchLocalChanges } from './local-changes.js';
 import { PendingCount } from './pending-count.js';
@@ -36,11 +34,7 @@ export interface PushAttempt {
   flushCheckpoint(): Promise<void>;
 }
 
-export interface UploadCounterOptions {
-  remoteState: RemoteState;
-  pushOptions: ReplicateOptions;
-  /** The plugin's options. */
-  pluginOptions: Options;
+export interface UploadCounterOptions extends Omit<RecordRepairOptions, 'onDue' | 'signal'> {
   /** Returns the latest attempt of the push that has started. */
   getPushAttempt: () => PushAttempt | undefined;
   /** Returns how many revisions the pull of the same `sync` has written. */
@@ -90,12 +84,9 @@ export class UploadCounter {
   #stopTracking: (() => void) | undefined;
 
   constructor(options: UploadCounterOptions) {
-    const { remoteState, pushOptions, pluginOptions } = options;
     this.#options = options;
     this.#repair = new RecordRepair({
-      remoteState,
-      pushOptions,
-      pluginOptions,
+      ...options,
       onDue: () => {
         if (this.#confirmedVersion === this.#version) this.confirm();
       },

@@ -1,7 +1,10 @@
 // A server on the planned route. The plugin sends the requests itself, in place of the methods of
 // PouchDB's HTTP adapter. This class adds the transfers of the folders next to it to the connection.
+import { RestartRequiredError } from '../../core/errors.js';
 import type { LackingFiles } from '../../core/progress.js';
 import type { StatsCollector } from '../../core/stats.js';
+import { globals, isNodeBuild } from '../../platform/environment.js';
+import { isWrapped } from '../../pouchdb-internals/wrappers.js';
 import { buildChangesPath, type PageParams } from '../../protocol/changes.js';
 import type { DiffFunction } from '../../protocol/diff-result.js';
 import type {
@@ -13,26 +16,40 @@ import type {
   RevsDiffRequest,
 } from '../../protocol/types.js';
 import type { First } from '../../public-types.js';
+import { throwIfAborted } from '../../util/async.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type { Downloader, DownloaderOptions } from '../common/downloader.js';
 import type { TransferSettings, WriteFunction, WriteRequest } from '../common/transfer.js';
 import type { DatabaseRetryOptions, DownloadContext } from '../database.js';
 import { getLocalDoc, putLocalDoc } from './checkpoint-requests.js';
 import { CouchDownloader } from './documents/couch-downloader.js';
-import { primePreflight } from './documents/prime-preflight.js';
-import { openFeed } from './feed/open-feed.js';
+import { CouchChangesReader } from './feed/couch-changes-reader.js';
 import { listPriorityDocs } from './feed/priority-rows.js';
+import { WrappedChangesReader } from './feed/wrapped-changes-reader.js';
 import { lookUp, postOnce } from './post-once.js';
 import { createServerDiff, postRevsDiff } from './revs-diff.js';
 import { Server } from './server/server.js';
 import { findLargeUploads } from './upload/large-uploads.js';
 import { createUploadFunction } from './upload/uploader.js';
 
+const PRIMING = 'Priming the preflight cache';
+
 export class CouchDatabase extends Server {
   // As a source
 
   openFeed(options: FeedOptions): ChangesReader {
-    return openFeed(this, options);
+    const reader = new CouchChangesReader({ ...options, source: this });
+    if (isWrapped(this.pouch, 'changes'))
+      return new WrappedChangesReader({ ...options, source: this, reader });
+    return {
+      next: async () => {
+        const page = await reader.next();
+        throwIfAborted(options.signal);
+        if (this.hasCustomFeed) throw new RestartRequiredError('the method changes was replaced');
+        return { ...page, changes: page.changes.filter(options.filter) };
+      },
+      pollNow: (isNewNetwork) => reader.pollNow(isNewNetwork),
+    };
   }
 
   readFeedPage(page: PageParams, operation: string): Promise<unknown> {
@@ -47,8 +64,10 @@ export class CouchDatabase extends Server {
     return listPriorityDocs(this, first, settings);
   }
 
+  /** Sends an empty `_bulk_get`, so that a browser has cached its CORS preflight, if it needs one. */
   override prepareReads(): void {
-    primePreflight(this);
+    if (isNodeBuild() || !globals.origin || this.liveness.origin === globals.origin) return;
+    lookUp(this, 'preflight', [], { operation: PRIMING }).catch(this.log.ignoreFailureOf(PRIMING));
   }
 
   createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader {

@@ -42,8 +42,6 @@ export class PouchChangesReader implements ChangesReader {
   readonly #options: PouchReaderOptions;
   readonly #pageRows: number;
   readonly #pageQuery: PageQuery;
-  /** The source, if each tab has its own sequence counter. See per-tab-sequences.ts. */
-  readonly #multiTabSource: PouchSource | undefined;
   #since: Seq;
   #phase: 'catchingUp' | 'caughtUp' | 'listening' = 'catchingUp';
   #tailReadsLeft: number;
@@ -74,7 +72,6 @@ export class PouchChangesReader implements ChangesReader {
       filter,
       query: (query) => this.#query(query),
     });
-    this.#multiTabSource = source.hasPerTabSequences ? source : undefined;
     this.#since = options.since;
     this.#tailReadsLeft = options.maxTailReads ?? Infinity;
     onAbort(options.signal, () => this.#currentFeed?.cancel?.());
@@ -93,8 +90,8 @@ export class PouchChangesReader implements ChangesReader {
     if (this.#tailReadsLeft === 0) {
       return { changes: [], lastSeq: this.#since, pending: null, isEnd: true, isTruncated: true };
     }
-    if (this.#multiTabSource && this.#tabSeq === undefined)
-      await this.#startAtTabSeq(this.#multiTabSource);
+    if (this.#options.source.hasPerTabSequences && this.#tabSeq === undefined)
+      await this.#startAtTabSeq();
 
     this.#pending = null;
     const maxRows = this.#nextPageRows;
@@ -117,7 +114,8 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   /** This tab's next write may have a lower sequence than the checkpoint. */
-  async #startAtTabSeq(source: PouchSource): Promise<void> {
+  async #startAtTabSeq(): Promise<void> {
+    const { source } = this.#options;
     this.#tabSeq = await source.updateSeq();
     this.#since = Math.min(seqNumber(this.#since), this.#tabSeq);
     await repairSeqCounter(source.pouch);
@@ -235,17 +233,17 @@ export class PouchChangesReader implements ChangesReader {
     });
     void feed.then(() => fail(new Error('the feed was closed')), fail);
 
-    const multiTabSource = this.#multiTabSource;
-    if (!multiTabSource) return;
+    if (!source.hasPerTabSequences) return;
     const timer = startInterval(
-      () => void this.#readOwnWrites(multiTabSource).catch(fail),
+      () => void this.#readOwnWrites().catch(fail),
       OWN_WRITES_INTERVAL_MS,
     );
     onAbort(signal, () => clearInterval(timer));
   }
 
   /** Reads what this tab has written at sequences that the live feed had already passed. */
-  async #readOwnWrites(source: PouchSource): Promise<void> {
+  async #readOwnWrites(): Promise<void> {
+    const { source, changesOptions, maxQueryRows, filter } = this.#options;
     const feedSeq = seqNumber(this.#since);
     const previousSeq = this.#tabSeq ?? 0;
     const currentSeq = await source.updateSeq();
@@ -256,7 +254,6 @@ export class PouchChangesReader implements ChangesReader {
     if (currentSeq < feedSeq) await repairSeqCounter(source.pouch);
     if (currentSeq === previousSeq || previousSeq >= feedSeq) return;
 
-    const { changesOptions, maxQueryRows, filter } = this.#options;
     const query = (range: ChangesQuery) => source.changes(range);
     const pageQuery = new PageQuery({ changesOptions, maxQueryRows, filter, query });
     const { changes } = await pageQuery.read(previousSeq, currentSeq - previousSeq);

@@ -36,7 +36,6 @@ import { defaultDownloadLimits, defaultReadSettings, Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server } from '../server/server.js';
 import { DocumentDownload } from './document-download.js';
-import { primePreflight } from './prime-preflight.js';
 import { readRevisions } from './read-revisions.js';
 import type { ResultsPart } from './results-stream.js';
 
@@ -130,7 +129,7 @@ export class CouchDownloader implements Downloader {
     if (!source.identity.hasCouchDBFeed) return source.infoCache.cached();
     if (docCount <= BUILTIN_BATCH_SIZE) return source.infoCache.latest;
     // The CORS preflight fits into that wait.
-    if (this.#options.isTargetEmpty?.() && !source.infoCache.latest) primePreflight(source);
+    if (this.#options.isTargetEmpty?.() && !source.infoCache.latest) source.prepareReads();
     return source.infoCache.cached();
   }
 

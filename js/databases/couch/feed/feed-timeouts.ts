@@ -1,7 +1,6 @@
 // Chooses the timeouts of the requests for a changes feed. A `fetch` or proxy that buffers responses
 // shows no progress until they are complete, so what is learned about those outlives the attempt.
 import type { ChangesOptions } from '../../../protocol/changes.js';
-import { originOf } from '../../../util/url.js';
 import type { Server } from '../server/server.js';
 
 /**
@@ -47,13 +46,11 @@ interface ResponseTiming {
 
 export class FeedTimeouts {
   readonly #source: Server;
-  readonly #origin: string;
   readonly #changesOptions: ChangesOptions;
   readonly #isFiltered: boolean;
 
   constructor(source: Server, changesOptions: ChangesOptions, isFiltered: boolean) {
     this.#source = source;
-    this.#origin = originOf(source.baseUrl);
     this.#changesOptions = changesOptions;
     this.#isFiltered = isFiltered;
   }
@@ -71,7 +68,9 @@ export class FeedTimeouts {
 
   /** The time after which the server has to end a long poll, if heartbeats do not arrive. */
   get serverTimeoutMs(): number | undefined {
-    return bufferingOrigins.has(this.#origin) ? this.longPollMs * SERVER_TIMEOUT_SHARE : undefined;
+    return bufferingOrigins.has(this.#source.liveness.origin)
+      ? this.longPollMs * SERVER_TIMEOUT_SHARE
+      : undefined;
   }
 
   /** Doubles the timeout of pages, until a response is fast again. */
@@ -80,7 +79,7 @@ export class FeedTimeouts {
   }
 
   recordLongPollTimeout(): void {
-    bufferingOrigins.add(this.#origin);
+    bufferingOrigins.add(this.#source.liveness.origin);
   }
 
   /** Call this when the last byte of a response has arrived. */
@@ -89,7 +88,7 @@ export class FeedTimeouts {
     if (endedAt - sentAt < this.#source.liveness.stallTimeoutMs / 2)
       timeoutFactors.delete(this.#source);
     const wasStreamed = firstByteAt !== undefined && endedAt - firstByteAt > MIN_STREAMING_MS;
-    if (isLongPoll && wasStreamed) bufferingOrigins.delete(this.#origin);
+    if (isLongPoll && wasStreamed) bufferingOrigins.delete(this.#source.liveness.origin);
   }
 
   get #factor(): number {

@@ -7,7 +7,6 @@ import { nextPollDelayMs, stopPolling, tryAcquireSlot } from '../../../http/long
 import { type ChangesResponse, parseChangesResponse } from '../../../protocol/changes.js';
 import type { RawFeedRow, Seq } from '../../../protocol/types.js';
 import { onAbort, throwIfAborted } from '../../../util/async.js';
-import { originOf } from '../../../util/url.js';
 import type { FeedClient, FeedParts, FeedRequest } from './feed-client.js';
 
 /** The minimum time between two long polls, in case the server ends each one immediately. */
@@ -66,7 +65,7 @@ export class LiveReader {
   /** Returns `undefined` if a normal request has to follow. */
   async #tryLongPoll(): Promise<ChangesResponse | undefined> {
     const { source, client, pollRequested, signal } = this.#options;
-    const slot = await tryAcquireSlot(this, originOf(source.baseUrl));
+    const slot = await tryAcquireSlot(this, source.liveness.origin);
     if (!slot) {
       await pollRequested.wait(signal, nextPollDelayMs());
       return undefined;
