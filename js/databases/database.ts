@@ -10,9 +10,9 @@ import { findUnreadableAttachments } from '../pouchdb-internals/adapters/attachm
 import type { MethodName } from '../pouchdb-internals/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb-internals/members.js';
 import {
-  hasCustomFeed,
   isBuiltinHttpMethod,
   isBuiltinMethod,
+  isWrapped,
   withWrappers,
 } from '../pouchdb-internals/wrappers.js';
 import type { PageParams } from '../protocol/changes.js';
@@ -211,7 +211,7 @@ export abstract class Database {
 
   /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
   get hasCustomFeed(): boolean {
-    return hasCustomFeed(this.pouch);
+    return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
   }
 
   /** Returns a reader of the changes that pass the app's wrappers and the filter. */

@@ -22,7 +22,6 @@ const ABORT_GRACE_FACTOR = 8;
 const FINAL_CHECKPOINT_TIMEOUT_MS = 5_000;
 
 export interface HttpClientOptions {
-  databaseUrl: string;
   transport: Transport;
   stats: StatsCollector;
   /** Its probes pass through this client. */
@@ -47,7 +46,7 @@ export class HttpClient {
   #latestUpload = Promise.resolve();
 
   constructor(options: HttpClientOptions) {
-    const { databaseUrl, transport, liveness } = options;
+    const { transport, liveness } = options;
     const { stallTimeoutMs } = liveness;
     this.liveness = liveness;
     this.#options = options;
@@ -59,7 +58,7 @@ export class HttpClient {
     send = withSlotRevocation(send, stallTimeoutMs);
     if (transport.usesGlobalFetch) send = withConnectionCheck(send, liveness);
     send = withLiveness(send, liveness);
-    send = withLockoutGuard(send, this.#lockoutGuard, liveness, databaseUrl);
+    send = withLockoutGuard(send, this.#lockoutGuard, liveness);
     if (transport.usesAppFetch) send = withTokenRenewal(send, this.#lockoutGuard);
     this.#firstContact = new FirstContact(send, liveness);
   }

@@ -45,6 +45,7 @@ export interface LivenessOptions {
 /** Times are values of `performance.now()`. */
 export class Liveness {
   readonly clock = new FailureClock(() => this.#checkReachability());
+  readonly databaseUrl: string;
   readonly origin: string;
   readonly stallTimeoutMs: number;
   readonly #options: LivenessOptions;
@@ -59,6 +60,7 @@ export class Liveness {
 
   constructor(options: LivenessOptions) {
     this.#options = options;
+    this.databaseUrl = options.databaseUrl;
     this.origin = originOf(options.databaseUrl);
     this.stallTimeoutMs = options.stallTimeoutMs ?? DEFAULT_STALL_TIMEOUT_MS;
   }
@@ -103,12 +105,12 @@ export class Liveness {
   }
 
   /** Call this when the headers or a part of the body of a response have arrived. */
-  recordResponse(status = 200, url = this.#options.databaseUrl): void {
+  recordResponse(status = 200, url = this.databaseUrl): void {
     this.#isReachable = true;
     this.clock.recordOutcome(status >= 500 || status === 429);
     if (status >= 500) return;
     this.#lastDataAt = performance.now();
-    this.#hasDatabaseResponded ||= url.startsWith(this.#options.databaseUrl);
+    this.#hasDatabaseResponded ||= url.startsWith(this.databaseUrl);
     this.clock.recordSuccess('response');
   }
 
@@ -153,7 +155,7 @@ export class Liveness {
 
   /** Tells the app that the server does not respond. That holds until data arrives. */
   reportSilence(): void {
-    const context = { operation: 'Waiting for the server', url: this.#options.databaseUrl };
+    const context = { operation: 'Waiting for the server', url: this.databaseUrl };
     const details = { code: 'fast_sync_stalled' } as const;
     this.recordNoResponse();
     this.clock.report('response', requestError(context, 'it does not respond', details));

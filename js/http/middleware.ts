@@ -21,12 +21,8 @@ export function withTokenRenewal(send: Send, guard: LockoutGuard): Send {
 }
 
 /** Sends a request once the guard allows it, and tells the guard about its credentials. */
-export function withLockoutGuard(
-  send: Send,
-  guard: LockoutGuard,
-  liveness: Liveness,
-  databaseUrl: string,
-): Send {
+export function withLockoutGuard(send: Send, guard: LockoutGuard, liveness: Liveness): Send {
+  const { databaseUrl } = liveness;
   const sendAndRecord: Send = async (url, init) => {
     guard.assertNotRejected();
     // The app's `fetch` may append to the headers, so each try gets a copy.

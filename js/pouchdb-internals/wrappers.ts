@@ -117,12 +117,6 @@ export function isBuiltinHttpMethod(db: PouchInstance, name: MethodName): boolea
   return isBuiltinMethod(db, name) && (!adapterMethod || isBuiltinMethod(db, adapterMethod));
 }
 
-/** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
-export function hasCustomFeed(db: PouchInstance): boolean {
-  const isBuiltin = db._remote ? isBuiltinHttpMethod : isBuiltinMethod;
-  return !isBuiltin(db, 'changes') || isWrapped(db, 'changes');
-}
-
 /** Returns a `get` that no code of the app sees, as far as the plugin can reach PouchDB's own. */
 export function getRawReader(db: PouchInstance): Method<'get'> {
   return getBuiltinMethod(db, 'get') ?? withoutWrappers(db, 'get');

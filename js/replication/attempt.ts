@@ -143,11 +143,6 @@ export class Attempt implements PushAttempt {
     return this.#batch;
   }
 
-  /** Whether a batch has changes from before the end of the feed was first reached. */
-  #isInitialFeed({ origin }: Batch): boolean {
-    return origin === 'feed' && !this.#hasReachedEnd;
-  }
-
   /** Call this before further work. Without any, the end of the attempt or `idle` has the error. */
   #reportFailure(): void {
     const error = this.#direction.stages.waiting.takeUnreportedError();
@@ -224,8 +219,8 @@ export class Attempt implements PushAttempt {
     const { changes } = batch.page;
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
     const diff = await batch.diff();
-    if (this.#pull && this.#isInitialFeed(batch))
-      this.#rememberPull?.(diff.missing.list(), this.#pull.page);
+    const isInitialFeed = batch.origin === 'feed' && !this.#hasReachedEnd;
+    if (this.#pull && isInitialFeed) this.#rememberPull?.(diff.missing.list(), this.#pull.page);
     stats.progress.recordDiff(changes, diff.missing, diff.failed);
     if (!diff.missing.isEmpty && !this.#signal.aborted) {
       this.#direction.status.onTransferStarted();

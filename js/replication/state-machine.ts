@@ -308,7 +308,7 @@ function onFetched(
 ): Transition {
   const { docs, hasMore, isCheckpointBlocked } = input;
   const changeCount = new Set(docs.map(({ _id }) => _id)).size;
-  // The leaves of one change may be spread over two results.
+  // A wrapper may have added documents.
   const unfetchedCount = hasMore ? Math.max(1, previous.unfetchedCount - changeCount) : 0;
   const batch = {
     ...previous,

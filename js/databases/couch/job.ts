@@ -68,8 +68,6 @@ export interface JobOptions<Item> {
   signal: AbortSignal;
 }
 
-type BackoffState = Pick<HostFailure, 'hasNextAttempt' | 'backoffMs'>;
-
 interface Entry<Item> {
   readonly item: Item;
   /** The error of the item's latest failed request. */
@@ -235,7 +233,7 @@ export class Job<Item> {
       const error = thrown || new Error('The request failed without a reason');
       for (const entry of entries) entry.error = error;
       this.#handleFailure(error, plan);
-      return { ...describeFailure(error, request.keptBytes), ...this.#describeBackoff() };
+      return this.#describeFailure(error, request.keptBytes);
     } finally {
       this.#cutOffIds.delete(plan.id);
     }
@@ -257,13 +255,21 @@ export class Job<Item> {
       for (const index of items) this.#failedItems.add(index);
   }
 
-  /** The planner's steps are few, and the app's `back_off_function` applies after the last one. */
-  #describeBackoff(): BackoffState {
+  #describeFailure(error: unknown, keptBytes: number): HostFailure {
     const { clock } = this.#options.server.liveness;
     const work = this.#work;
     const hasNextAttempt = work !== undefined && clock.hasNextAttempt(work);
     const isLasting = hasNextAttempt && clock.isLasting(work);
-    return { hasNextAttempt, backoffMs: isLasting ? MIN_WORK_DELAY_MS : undefined };
+    return {
+      errorClass: error instanceof InvalidPartError ? 'invalidPart' : classifyError(error),
+      status: responseStatusOf(error),
+      retryAfterMs: retryAfterOf(error),
+      isFromApp: !hasPluginCode(error),
+      keptBytes,
+      hasNextAttempt,
+      // The planner's steps are few, and the app's `back_off_function` applies after the last one.
+      backoffMs: isLasting ? MIN_WORK_DELAY_MS : undefined,
+    };
   }
 
   #stopClock(): void {
@@ -290,15 +296,5 @@ export function defaultReadSettings(server: Server): JobPriority & DownloadLimit
     streamsResponses: server.transport.streamsResponses,
     streamsResults: server.transport.streamsResponses && !isWrapped(server.pouch, 'bulkGet'),
     maxFailures: undefined,
-  };
-}
-
-function describeFailure(error: unknown, keptBytes: number): Omit<HostFailure, keyof BackoffState> {
-  return {
-    errorClass: error instanceof InvalidPartError ? 'invalidPart' : classifyError(error),
-    status: responseStatusOf(error),
-    retryAfterMs: retryAfterOf(error),
-    isFromApp: !hasPluginCode(error),
-    keptBytes,
   };
 }

@@ -1,7 +1,6 @@
 // Asks a server's feed for the documents that the `first` option selects.
 import { badShapeError } from '../../../core/errors.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
-import { hasCustomFeed } from '../../../pouchdb-internals/wrappers.js';
 import {
   buildChangesPath,
   buildChangesRequest,
@@ -32,7 +31,7 @@ export async function listPriorityDocs(
   const { isFiltered } = buildChangesRequest(toChangesOptions(settings.options));
   // A server applies only one filter, and documents that the replication excludes must not arrive.
   const hasTwoFilters = isFiltered && Boolean(doc_ids || selector);
-  if (hasTwoFilters || hasCustomFeed(source.pouch)) return undefined;
+  if (hasTwoFilters || source.hasCustomFeed) return undefined;
 
   if (doc_ids && !selector) return readChanges(source, settings, { doc_ids }, limit);
   if (isFiltered) return readChanges(source, settings, {}, limit);

@@ -89,7 +89,6 @@ export abstract class Server extends Database {
     const stallTimeoutMs = pluginOptions.stallTimeout;
     this.liveness = new Liveness({ databaseUrl: baseUrl, sendProbe, stallTimeoutMs, log });
     const client = new HttpClient({
-      databaseUrl: baseUrl,
       transport,
       stats,
       liveness: this.liveness,
