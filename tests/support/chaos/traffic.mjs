@@ -117,14 +117,15 @@ export class TrafficChecker {
   }
 
   /**
-   * Checks that no deletion passes an earlier change.
+   * Checks that no deletion passes an earlier change. That of a design document may, because a
+   * validator that was removed should not deny the documents behind it.
    *
    * @param {any[]} docs The documents of one request, which the server is about to store.
    */
   async checkDeletions(docs) {
-    const tombstones = docs.filter(
-      ({ _id: id, _rev: rev, _deleted }) => _deleted && !this.#oracle.isOnServer({ id, rev }),
-    );
+    const tombstones = docs
+      .filter(({ _id: id, _deleted }) => _deleted && !id.startsWith('_design/'))
+      .filter(({ _id: id, _rev: rev }) => !this.#oracle.isOnServer({ id, rev }));
     if (tombstones.length === 0) return;
     const { rows } = await this.#local.feed();
     const sentIds = new Set(docs.map(({ _id }) => _id));
