@@ -26,6 +26,9 @@ const FAILING_MISS_COUNT = 3;
 /** The feed is read again after this many such reports. The last one takes over a week. */
 const NEW_PASS_COUNTS = [2, 8, 32, 128, 512, 2_048, 8_192, 32_768, 131_072, 524_288];
 
+/** The batch number of a deletion that the feed has not listed yet. */
+const UNLISTED = Infinity;
+
 export interface DeferredDocument {
   change: Change;
   files: LackingFiles['files'];
@@ -49,7 +52,7 @@ interface Entry {
   wasTriedInAttempt: boolean;
   /** The number of the batch since which the document waits. An edit does not change that. */
   firstBatch: number;
-  /** The number of the batch that has listed `change`, or `Infinity` if none has yet. */
+  /** The number of the batch that has listed `change`, or {@link UNLISTED}. */
   lastBatch: number;
 }
 
@@ -76,6 +79,8 @@ export class WaitingDocuments {
   readonly #entries = new Map<string, Entry>();
   /** The entries that the current batch settles, unless it adds them again. */
   readonly #idsInBatch = new Set<string>();
+  /** The failing entries of which the current batch retries an earlier row, unless it fails again. */
+  readonly #outdatedIdsInBatch = new Set<string>();
   /** The deferred documents that are on their way. */
   readonly #idsInTransfer = new Set<string>();
   /** How often the source has reported a document with these leaves as missing. */
@@ -83,6 +88,8 @@ export class WaitingDocuments {
   /** Counts the batches of the feed. */
   #batchNumber = 0;
   #isBatchFinished = true;
+  /** If no batch has started by then, the feed has nothing more to list. */
+  #listingDueAt = 0;
   #resumePoint: { seq: Seq; fingerprint: string } | undefined;
   #hasDenialOutOfOrder = false;
   #unreportedError: unknown;
@@ -176,8 +183,11 @@ export class WaitingDocuments {
 
   /** Call this for a batch of documents that this list has released. */
   startRetry(changes: Change[]): void {
-    const current = changes.filter((change) => this.#entries.get(change.id)?.change === change);
-    for (const { id } of current) this.#idsInBatch.add(id);
+    for (const change of changes) {
+      const entry = this.#entries.get(change.id);
+      if (entry?.change === change) this.#idsInBatch.add(change.id);
+      else if (entry?.wait.reason === 'failed') this.#outdatedIdsInBatch.add(change.id);
+    }
   }
 
   /** Notes the ancestors of a leaf that was read. They need no transfer of their own. */
@@ -197,9 +207,12 @@ export class WaitingDocuments {
   finishBatch(): void {
     for (const entry of this.#list()) {
       if (this.#idsInBatch.has(entry.change.id)) this.#settle(entry);
+      else if (this.#outdatedIdsInBatch.has(entry.change.id)) this.#endFailure(entry);
     }
     this.#idsInBatch.clear();
+    this.#outdatedIdsInBatch.clear();
     this.#isBatchFinished = true;
+    this.#listingDueAt = performance.now() + MAX_LISTING_DELAY_MS;
   }
 
   /** Removes the leaves of these documents that a descendant has replaced. */
@@ -249,14 +262,14 @@ export class WaitingDocuments {
     this.#add(change, { reason: 'held' });
   }
 
-  /** Holds a deletion that was read in place of an earlier revision, so that the feed can list it. */
+  /**
+   * Holds a deletion that was read in place of an earlier revision until the feed lists it, because
+   * the changes before it are still unknown. If the feed ends first, it has to be read again.
+   */
   holdUnlisted(deletion: Change): void {
-    const entry = this.#setWait(deletion, {
-      reason: 'held',
-      dueAt: performance.now() + MAX_LISTING_DELAY_MS,
-    });
+    const entry = this.#setWait(deletion, { reason: 'held' });
     entry.change = deletion;
-    entry.lastBatch = Infinity;
+    entry.lastBatch = UNLISTED;
   }
 
   /** Leaves a document waiting as it is. */
@@ -291,7 +304,7 @@ export class WaitingDocuments {
     const now = performance.now();
     const dueEntries = retries.filter((entry) => this.#dueAtOf(entry) <= now);
     if (dueEntries.some((entry) => this.#needsNewPass(entry)))
-      throw new RestartRequiredError('A revision is missing on the source');
+      throw new RestartRequiredError('The feed is out of date');
     const nextDueAt = minOf(retries, (entry) => this.#dueAtOf(entry));
     return {
       changes: dueEntries.map(({ change }) => change),
@@ -376,6 +389,7 @@ export class WaitingDocuments {
     if (!isUnchanged || this.isEmpty || this.#list().some(needsFeed)) this.startNewPass();
     for (const entry of this.#entries.values()) entry.wasTriedInAttempt = false;
     this.#idsInBatch.clear();
+    this.#outdatedIdsInBatch.clear();
     this.#idsInTransfer.clear();
     this.#unreportedError = undefined;
     this.retryNow();
@@ -431,6 +445,7 @@ export class WaitingDocuments {
     entry.wasTriedInAttempt = true;
     this.#entries.set(change.id, entry);
     this.#idsInBatch.delete(change.id);
+    this.#outdatedIdsInBatch.delete(change.id);
     return entry;
   }
 
@@ -460,6 +475,12 @@ export class WaitingDocuments {
     this.#misses.delete(change.id);
   }
 
+  /** Lets the latest row of a document follow an earlier one that has arrived. */
+  #endFailure(entry: Entry): void {
+    this.#rounds.recordSuccess(entry.change.id);
+    entry.wait = { reason: 'held' };
+  }
+
   #isDeferred({ change, wait }: Entry): boolean {
     return wait.reason === 'deferred' || this.#idsInTransfer.has(change.id);
   }
@@ -472,12 +493,14 @@ export class WaitingDocuments {
     return wait.reason === 'failed' && this.#isInRounds(change.id);
   }
 
-  #needsNewPass({ change, wait }: Entry): boolean {
+  #needsNewPass({ change, wait, lastBatch }: Entry): boolean {
+    if (lastBatch === UNLISTED) return true;
     const misses = wait.reason === 'missing' ? this.#misses.get(change.id) : undefined;
     return misses !== undefined && NEW_PASS_COUNTS.includes(misses.count);
   }
 
-  #dueAtOf({ change, wait }: Entry): number {
+  #dueAtOf({ change, wait, lastBatch }: Entry): number {
+    if (lastBatch === UNLISTED) return this.#listingDueAt;
     return this.#isInRounds(change.id) ? this.#rounds.dueAt : (wait.dueAt ?? 0);
   }
 
@@ -499,7 +522,7 @@ export class WaitingDocuments {
 
   /** Whether an attempt has ended before the other changes of a deletion's batch were settled. */
   #lacksItsBatch(entry: Entry): boolean {
-    const isInLastBatch = entry.lastBatch >= this.#batchNumber;
+    const isInLastBatch = entry.lastBatch === this.#batchNumber;
     return this.#isDeletion(entry) && isInLastBatch && !this.#isBatchFinished;
   }
 
@@ -508,9 +531,8 @@ export class WaitingDocuments {
    * failing itself, wait for no other deletion, or two of them would block each other.
    */
   #findBlockedDeletions(): (entry: Entry) => boolean {
-    const now = performance.now();
     const isReady = (entry: Entry) =>
-      entry.wait.reason === 'held' && !this.#isDeferred(entry) && this.#dueAtOf(entry) <= now;
+      entry.wait.reason === 'held' && !this.#isDeferred(entry) && entry.lastBatch !== UNLISTED;
     const behindChanges = this.#findBlockedBatch((entry) => !this.#isDeletion(entry));
     const behindAnything = this.#findBlockedBatch(
       (entry) => !this.#isDeletion(entry) || !isReady(entry),
