@@ -33,24 +33,28 @@ export async function listPriorityDocs(
   const hasTwoFilters = isFiltered && Boolean(doc_ids || selector);
   if (hasTwoFilters || source.hasCustomFeed) return undefined;
 
-  if (doc_ids && !selector) return readChanges(source, settings, { doc_ids }, limit);
-  if (isFiltered) return readChanges(source, settings, {}, limit);
+  const read = (filter: ChangesOptions, rowLimit?: number) =>
+    readChanges(source, settings, filter, rowLimit);
+  if (doc_ids && !selector) return (await read({ doc_ids }, limit)).matches;
+  if (isFiltered) return (await read({}, limit)).matches;
+  if (limit && !selector) {
+    const { matches, deletionCount } = await read({}, 2 * limit);
+    if (matches.length >= limit || deletionCount <= limit) return matches.slice(0, limit);
+  }
   // Without this condition, deletions would use up the limit.
   const notDeleted = { selector: { ...selector, _deleted: { $exists: false } } };
-  const matches = await readChanges(source, settings, doc_ids ? { doc_ids } : notDeleted, limit);
+  const { matches } = await read(doc_ids ? { doc_ids } : notDeleted, limit);
   // With a selector, the feed omits the leaves that do not match, so ask again by ID.
-  return selector
-    ? readChanges(source, settings, { doc_ids: matches.map(({ id }) => id) })
-    : matches;
+  return (await read({ doc_ids: matches.map(({ id }) => id) })).matches;
 }
 
-/** Returns the rows of documents that are not deleted. With a limit, these are the newest ones. */
+/** Returns the rows of documents that are not deleted. With a limit, the newest come first. */
 async function readChanges(
   source: Server,
   { options, pluginOptions }: TransferSettings,
   filter: ChangesOptions,
   limit?: number,
-): Promise<DocLeaves[]> {
+): Promise<{ matches: DocLeaves[]; deletionCount: number }> {
   const context = feedContextOf(source);
   const { query, body } = buildChangesRequest({
     ...toChangesOptions(options),
@@ -65,12 +69,14 @@ async function readChanges(
     : { headers: ACCEPT_JSON };
   const matchesFilter = createChangeFilter(options);
   const matches: DocLeaves[] = [];
+  let deletionCount = 0;
   // The filter removes the documents from the rows, so it runs while they arrive.
   const onResults = (rows: unknown) => {
     if (!isArrayOf(rows, isRawFeedRow))
       throw badShapeError(context, 'the response has no valid `results`');
     for (const row of rows) {
-      if (matchesFilter(row) && !row.deleted) matches.push({ id: row.id, leaves: leavesOf(row) });
+      if (row.deleted) deletionCount += 1;
+      else if (matchesFilter(row)) matches.push({ id: row.id, leaves: leavesOf(row) });
     }
   };
   const earlyResults = { onResults, maxBytes: maxReadTargetOf(pluginOptions) };
@@ -80,5 +86,5 @@ async function readChanges(
     earlyResults,
   });
   onResults(response.results);
-  return matches;
+  return { matches, deletionCount };
 }
