@@ -18,7 +18,6 @@ export type WorkKind =
   | 'diff'
   | 'upload'
   | 'info'
-  | 'lookup'
   | 'checkpointRead'
   | 'checkpointWrite'
   /** Waiting for any sign of life. */
@@ -146,7 +145,9 @@ export class FailureClock {
     this.#abortedSince.delete(kind);
     if (!isResolved) return;
     for (const [watcher, kinds] of this.#watchers) {
-      if (kinds.delete(kind) && kinds.size === 0) watcher.onRecovered();
+      const ended = Array.from(kinds).filter((told) => told === kind || this.#wasGivenUp(told));
+      for (const told of ended) kinds.delete(told);
+      if (ended.length > 0 && kinds.size === 0) watcher.onRecovered();
     }
   }
 
@@ -183,6 +184,12 @@ export class FailureClock {
     failure.isReported = true;
     this.report(work.kind, failure.error);
     if (failure.isTrying) this.recordTry(work);
+  }
+
+  /** Both directions are told of such work. The one that it belongs to may never try it again. */
+  #wasGivenUp(kind: WorkKind): boolean {
+    const isRetried = Array.from(this.#failures.keys()).some((work) => work.kind === kind);
+    return !ROLE_BY_KIND[kind] && !isRetried;
   }
 
   #watchersOf(kind: WorkKind): [FailureWatcher, Set<WorkKind>][] {

@@ -84,7 +84,8 @@ export async function withRetries<T>(
       }
     }
   } finally {
-    clock?.end(work);
+    if (signal.aborted) clock?.abort(work);
+    else clock?.end(work);
   }
 }
 

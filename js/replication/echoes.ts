@@ -158,7 +158,7 @@ export class Echoes {
     if (revisions.length === 0) return [];
     if (revisions.length <= builtinReadSize(options.batch_size)) {
       // Unlike a diff, this is still sent for the final checkpoint of an attempt that has ended.
-      const retryOptions = { kind: 'lookup', signal, competesWithUploads: true } as const;
+      const retryOptions = { kind: 'diff', signal, competesWithUploads: true } as const;
       return target.withRetries(() => findMissing(target, revisions), retryOptions);
     }
     const size = batchSizeOf(context) ?? (serverOf(target) ? DIFF_SIZE : BUILTIN_BATCH_SIZE);

@@ -29,7 +29,7 @@ export async function hasWriteQuorum(database: Database, signal: AbortSignal): P
 async function probe(database: Database, signal: AbortSignal): Promise<void> {
   const send = () => database.probeQuorum(PROBE_DOCS);
   try {
-    await database.withRetries(send, { kind: 'lookup', signal });
+    await database.withRetries(send, { kind: 'diff', signal });
   } catch (error) {
     if (mayBeOutage(error) || isThrottled(error)) throw error;
   }

@@ -62,6 +62,8 @@ export interface JobOptions<Item> {
   send: (request: PlannedRequest<Item>) => Promise<void>;
   /** Is called before the next request if an item keeps failing on its own. Must not throw. */
   onItemFailure?: (item: Item, error: unknown) => void;
+  /** The app's `batch_size`. */
+  batchSize?: number | undefined;
   /** Counts the retries. */
   stats?: StatsCollector;
   /** Ends the job. It holds WebAssembly memory until then, or until {@link Job.end} is called. */
@@ -243,7 +245,7 @@ export class Job<Item> {
     // A password must not be sent again, because CouchDB locks the account after repeated failures.
     if (isWrongPassword(error) || error instanceof RestartRequiredError) this.end(error);
     if (this.#controller.signal.aborted || error instanceof CutoffError) return;
-    const { server, stats } = this.#options;
+    const { server, stats, batchSize = 0 } = this.#options;
     stats?.recordRetry();
     server.log.debug('A request failed', error);
     // A size limit only shows how to divide the work.
@@ -251,7 +253,8 @@ export class Job<Item> {
     server.liveness.clock.recordFailure(this.#work, error);
     // A download that breaks may have delivered some of its items.
     const isRefusedRead = BUILTIN_READS.includes(method) && hasErrorClass(error, 'serverError');
-    if ((method === 'write' || isRefusedRead) && items.length <= BUILTIN_BATCH_SIZE)
+    const hasBuiltinSize = items.length <= Math.max(batchSize, BUILTIN_BATCH_SIZE);
+    if ((method === 'write' || isRefusedRead) && hasBuiltinSize)
       for (const index of items) this.#failedItems.add(index);
   }
 

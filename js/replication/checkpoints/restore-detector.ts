@@ -154,7 +154,7 @@ export class RestoreDetector {
     options: LossOptions,
     signal: AbortSignal,
   ): Promise<Loss> {
-    const retryOptions = { kind: 'lookup', signal, competesWithUploads: true } as const;
+    const retryOptions = { kind: 'diff', signal, competesWithUploads: true } as const;
     for (let start = 0; start < samples.length; start += this.#samplesPerRequest) {
       const batch = samples.slice(start, start + this.#samplesPerRequest);
       const loss = await database.withRetries(

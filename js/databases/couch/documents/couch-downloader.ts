@@ -92,7 +92,7 @@ export class CouchDownloader implements Downloader {
 
   async #openJob(firstCount: number): Promise<Job<DocumentDownload>> {
     const { source, pluginOptions, stats } = this.#context;
-    const { readsLatest = false } = this.#options;
+    const { readsLatest = false, batchSize } = this.#options;
     const [info, isCouchDB] = await Promise.all([
       this.#waitForInfo(firstCount),
       !readsLatest && (source.identity.hasCouchDBFeed || source.isCouchDB()),
@@ -114,6 +114,7 @@ export class CouchDownloader implements Downloader {
         if (isCouchDB || this.#isFeedValid(job)) await this.#send(request, job);
       },
       onItemFailure: (download, error) => download.recordFailure(error),
+      batchSize,
       stats,
       signal: this.#options.signal,
     });
