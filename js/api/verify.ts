@@ -103,7 +103,9 @@ async function findMissing(
   if (isTruncated || (isPush && (await remoteState.lacksQuorum()))) {
     // The latest local changes were not compared, or only with a node that is cut off. Unless
     // confirmed as uploaded, they count as missing.
-    const pending = await scanPending(remoteState.local, remoteState.remote.pouch, options, signal);
+    const pending = await scanPending(remoteState.local, remoteState.remote.pouch, options, {
+      signal,
+    });
     for (const id of pending.revsById.keys()) ids.add(id);
   }
   return Array.from(ids).sort();

@@ -40,10 +40,18 @@ export interface PendingScan {
 interface ResumePoint {
   /** The local sequence when the scan started. */
   seq: number;
-  /** That of the upload records at the same time. The point is only valid while they are unchanged. */
+  /** That of the upload records at the same time. The point is only valid while it is unchanged. */
   fingerprint: string;
   /** The changes with their unconfirmed leaves, by document ID. */
   pending: ReadonlyMap<string, PendingChange>;
+}
+
+interface ScanOptions {
+  signal?: AbortSignal;
+  /** That of an earlier scan with the same filter. */
+  resumePoint?: ResumePoint | undefined;
+  /** Leaves out the changes up to this sequence, unless they are recorded as missing. */
+  minSeq?: number;
 }
 
 interface PendingChange {
@@ -105,16 +113,12 @@ export function assertRemote(caller: string, remote: unknown): asserts remote is
   throw new TypeError(`${caller}: the second argument must be a remote database or its URL`);
 }
 
-/**
- * @param pushOptions - The filter of the push.
- * @param resumePoint - That of an earlier scan with the same filter.
- */
+/** @param pushOptions - The filter of the push. */
 export async function scanPending(
   local: PouchDatabase,
   remote: DatabaseArgument,
   pushOptions: ReplicateOptions,
-  signal?: AbortSignal,
-  resumePoint?: ResumePoint,
+  { signal, resumePoint, minSeq = 0 }: ScanOptions = {},
 ): Promise<PendingScan> {
   const scope = scopeOf(pushOptions);
   const recordStore = await findRecordStore(local, remote);
@@ -124,9 +128,17 @@ export async function scanPending(
   const { watermark, epoch, fingerprint } = records;
   const startSeq = await findStableSeq(local);
   const mayResume = startSeq !== undefined && resumePoint?.fingerprint === fingerprint;
-  const since = mayResume ? resumePoint.seq : watermark;
+  const since = Math.max(watermark, minSeq, mayResume ? resumePoint.seq : 0);
+  const isPartial = minSeq > watermark;
 
-  const pending = new Map(mayResume ? resumePoint.pending : []);
+  const pending = new Map<string, PendingChange>();
+  const addIfPending = (id: string, seq: number, allLeaves: readonly RevisionRef[]) => {
+    const leaves = allLeaves.filter((leaf) => !records.isOnServer(leaf, seq));
+    if (leaves.length > 0) pending.set(id, { seq, leaves });
+  };
+  for (const [id, { seq, leaves }] of mayResume ? resumePoint.pending : []) {
+    if (seq > watermark) addIfPending(id, seq, leaves);
+  }
   // The filter may exclude a pending document since its latest edit.
   if (pending.size > 0) {
     await readAllChanges(local, { batch_size: pushOptions.batch_size }, since, (changes) => {
@@ -140,8 +152,7 @@ export async function scanPending(
     await records.load();
     for (const change of changes) {
       const seq = seqNumber(change.seq);
-      const leaves = change.leaves.filter((leaf) => !records.isOnServer(leaf, seq));
-      if (leaves.length > 0) pending.set(change.id, { seq, leaves });
+      addIfPending(change.id, seq, change.leaves);
       if (pending.size === 0 && seq !== Infinity) confirmedSeq = seq;
     }
   });
@@ -149,7 +160,7 @@ export async function scanPending(
   const wereRecordsReplaced = recordStore
     ? records.epoch !== epoch
     : (await findRecordStore(local, remote)) !== undefined;
-  if (wereRecordsReplaced) return scanPending(local, remote, pushOptions, signal);
+  if (wereRecordsReplaced) return scanPending(local, remote, pushOptions, { signal, minSeq });
 
   const revsById = new Map<string, string[]>();
   // These may have been recorded for another scope.
@@ -169,6 +180,7 @@ export async function scanPending(
     for (const { id, rev } of await selectUnsaved(local, recordStore, missing))
       revsById.set(id, [...(revsById.get(id) ?? []), rev]);
   }
+  if (isPartial) return { revsById, lastUnprocessedSeq, resumePoint: undefined };
   // With per-tab sequences, another tab may still write before `confirmedSeq`.
   const shouldCompact =
     confirmedSeq - watermark >= MIN_CHANGES_TO_COMPACT && !local.hasPerTabSequences;

@@ -45,9 +45,9 @@ export class UploadRecordView {
     return this.#state.epoch;
   }
 
-  /** Changes with every change of the records. */
+  /** Changes whenever a leaf that was on the server may have stopped being so. */
   get fingerprint(): string {
-    return JSON.stringify(this.#state);
+    return JSON.stringify([this.#state.epoch, this.#state.missing]);
   }
 
   /** The revisions of the scope that are recorded as missing. */

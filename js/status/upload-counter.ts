@@ -293,7 +293,7 @@ export class UploadCounter {
   }
 
   async #countUntilCurrent(): Promise<void> {
-    const { remoteState, pushOptions, getPushAttempt, onCount } = this.#options;
+    const { remoteState, pushOptions, getPushAttempt, isObserved, onCount } = this.#options;
     const { local, remote } = remoteState;
     const { signal } = this.#controller;
     while (this.#needsCount) {
@@ -303,7 +303,10 @@ export class UploadCounter {
       const startedAt = performance.now();
       if (version === this.#version) this.#pending.clearConfirmations();
       this.#pending.startScan();
-      const scanning = scanPending(local, remote.pouch, pushOptions, signal, this.#resumePoint);
+      // Changes that PouchDB's own replicator has pushed are only recorded for an observed status.
+      const minSeq = isObserved() ? 0 : seqNumber(getPushAttempt()?.since ?? 0);
+      const scanOptions = { signal, resumePoint: this.#resumePoint, minSeq };
+      const scanning = scanPending(local, remote.pouch, pushOptions, scanOptions);
       const scan = await scanning.catch(local.log.ignoreFailureOf('Counting pending uploads'));
       if (signal.aborted) break;
       this.#lastCountMs = performance.now() - startedAt;
