@@ -462,6 +462,7 @@ export class AttemptStartup {
     isReading = false;
     this.#direction.hooks.letOtherDirectionStart();
     if ((await actualId) !== replicationId) {
+      this.#direction.ownCheckpoint?.forget();
       throw new RestartRequiredError('The server at this URL has been replaced');
     }
     return { checkpointer, startingPoint };

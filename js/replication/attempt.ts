@@ -298,8 +298,10 @@ export class Attempt implements PushAttempt {
 
     this.#checkpointer.addSourceChanges(changes);
     this.#checkpointer.addSamples(leavesOfAll(presentChanges));
-    // A retry that has failed again leaves nothing to record in a checkpoint.
-    const isFutile = batch.origin !== 'feed' && !this.#hasBatchWritten && this.#isCheckpointBlocked;
+    // A retry that has failed again, or an edit that has to wait, leaves nothing for a checkpoint.
+    const isEdit = this.#hasReachedEnd && presentChanges.length === 0;
+    const mayBeFutile = batch.origin !== 'feed' || isEdit;
+    const isFutile = mayBeFutile && !this.#hasBatchWritten && this.#isCheckpointBlocked;
     if (isFutile) await this.#push?.advance(changes, undefined);
     else await this.#advance(lastSeq, changes);
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);

@@ -4,6 +4,7 @@ import type { Database } from '../../databases/database.js';
 import type { RetryOptions } from '../../http/retry.js';
 import {
   type CheckpointDoc,
+  type CheckpointEntry,
   type CheckpointPosition,
   entriesOf,
   findSession,
@@ -48,6 +49,7 @@ export class CheckpointStore {
   /** Settles with {@link read}, which a first pull does not wait for. */
   #reading: Promise<void> | undefined;
   #keepsHistory = false;
+  #discardedSessionIds: string[] = [];
   #recentRevisions: RevisionRef[] = [];
 
   constructor(options: CheckpointStoreOptions) {
@@ -82,6 +84,15 @@ export class CheckpointStore {
     this.#readAt = performance.now();
     this.#keepsHistory = true;
     return this.#lastKnown;
+  }
+
+  /**
+   * Makes writes leave out the sessions after this one. Otherwise, a few attempts that end between
+   * their two writes would push the only session that both documents have out of the history.
+   */
+  discardSessionsAfter(shared: CheckpointEntry): void {
+    const sessionIds = entriesOf(this.#lastKnown).map(({ session_id }) => session_id);
+    this.#discardedSessionIds = sessionIds.slice(0, sessionIds.indexOf(shared.session_id));
   }
 
   /** Whether the first write would be based on a document that has been replaced. */
@@ -194,7 +205,9 @@ export class CheckpointStore {
   async #put(stored: CheckpointDoc | undefined, position: CheckpointPosition): Promise<void> {
     const { replicationId, sessionId, abandoned } = this.#options;
     throwIfAborted(abandoned);
-    const history = this.#keepsHistory ? stored?.history : undefined;
+    const history = entriesOf(this.#keepsHistory ? stored : undefined).filter(
+      ({ session_id }) => !this.#discardedSessionIds.includes(session_id),
+    );
     const doc = withEntry(
       { ...stored, _id: replicationId, history },
       { ...position, session_id: sessionId },

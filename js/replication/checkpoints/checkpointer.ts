@@ -207,6 +207,8 @@ export class Checkpointer {
     // every change that was made in the meantime.
     const storedSeq = !sharedSeq || isRelativeSeq(sharedSeq) ? 0 : sharedSeq;
     const sharedEntry = findSharedEntry(sourceDoc, targetDoc);
+    if (sharedEntry && this.#writableSourceStore)
+      this.#targetStore?.discardSessionsAfter(sharedEntry);
     const docs = this.#lastKnownDocs;
     const ownSeq = ownCheckpoint?.findEarlierSeq(storedSeq, docs);
     if (ownSeq === undefined)

@@ -15,6 +15,11 @@ export class OwnCheckpoint {
     this.#seq = seq;
   }
 
+  /** Call this if the checkpoint has turned out to be that of another replication ID. */
+  forget(): void {
+    this.record(undefined, undefined);
+  }
+
   /**
    * Returns the recorded sequence if it is earlier than `sharedSeq`, and every document confirms it.
    * Without that confirmation, it may be from before a restore.
