@@ -8,7 +8,7 @@ import {
   repairSeqCounter,
 } from '../../pouchdb-internals/adapters/per-tab-sequences.js';
 import type { ChangesFeed, ChangesQuery, ChangesResult } from '../../pouchdb-internals/members.js';
-import { includesDocs, isRawFeedRow } from '../../protocol/changes.js';
+import { buildChangesRequest, includesDocs, isRawFeedRow } from '../../protocol/changes.js';
 import { isSeq, seqNumber } from '../../protocol/sequences.js';
 import type { FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
 import { awaitLater, Notifier, onAbort, throwIfAborted } from '../../util/async.js';
@@ -62,8 +62,10 @@ export class PouchChangesReader implements ChangesReader {
   constructor(options: PouchReaderOptions) {
     const { source, changesOptions, batchSize, maxQueryRows, filter } = options;
     this.#options = options;
-    // Each query of a server is a round trip, so a page does not wait for several of them.
-    const hasSmallPages = source.isRemote && includesDocs(changesOptions);
+    // Each query of a server is a round trip, so a page does not wait for several of them. And with
+    // a filter, the server may search for a long time to fill a large one.
+    const { isFiltered } = buildChangesRequest(changesOptions);
+    const hasSmallPages = source.isRemote && (isFiltered || includesDocs(changesOptions));
     this.#pageRows = batchSize ?? (hasSmallPages ? maxQueryRows : DEFAULT_PAGE_ROWS);
     this.#pageQuery = new PageQuery({
       changesOptions,

@@ -102,7 +102,8 @@ export class ChangeBuffer {
     const takenCount = this.distinctCount - this.#changes.length;
     const awaitedCount =
       this.#batchSize ?? (isReceiving ? Math.min(takenCount, BUILTIN_BATCH_SIZE) : 1);
-    const minCount = this.#hasReachedEnd ? 1 : Math.min(awaitedCount, fittingRows);
+    const isComplete = this.#hasReachedEnd && (!isReceiving || this.#endPage !== undefined);
+    const minCount = isComplete ? 1 : Math.min(awaitedCount, fittingRows);
     const isReady = this.#changes.length >= minCount;
     const changes = isReady ? this.#changes.splice(0, this.#batchSize ?? FIRST_PAGE_ROWS) : [];
     const lastChange = changes[changes.length - 1];
