@@ -22,6 +22,7 @@ use crate::time::scale;
 
 const UNAUTHORIZED: u16 = 401;
 const TOO_MANY_REQUESTS: u16 = 429;
+const BAD_GATEWAY: u16 = 502;
 const SERVICE_UNAVAILABLE: u16 = 503;
 
 /// Tries of a single item before it is reported as failed. Few, because the host retries it later.
@@ -69,7 +70,7 @@ pub(crate) struct FailedTry {
     pub(crate) is_large_upload: bool,
     /// How often these items have failed, including this time.
     pub(crate) failures: u32,
-    /// The request is PouchDB's `_bulk_get`, and the server has not served any form of that yet.
+    /// The request is a `_bulk_get`, and the server has not served any form of that yet.
     pub(crate) is_unproven: bool,
     /// Requests have only timed out for a long time, and nothing points to a single item.
     pub(crate) is_silent: bool,
@@ -115,13 +116,18 @@ impl FailedTry {
             self.failure.status == Some(TOO_MANY_REQUESTS) || self.failure.retry_after.is_some();
         let has_been_retried = self.failures >= MAX_ITEM_TRIES || self.leaves_it_to_next_attempt();
         let may_be_too_slow = !is_rate_limit && has_been_retried;
+        // PouchDB sends GETs if its first `_bulk_get` fails, whatever the status.
+        let may_lack_method =
+            self.is_unproven && has_been_retried && self.failure.retry_after.is_none();
         let is_exhausted = self.failures >= MAX_TRIES;
         let is_last = is_exhausted || self.leaves_it_to_next_attempt();
-        let can_fall_back =
-            self.method.is_optimization() || (is_last && self.method.fallback().is_some());
+        let can_fall_back = self.method.is_optimization()
+            || may_lack_method
+            || (is_last && self.method.fallback().is_some());
         let can_split = self.item_count > 1 && !is_exhausted;
         match self.health {
             None if may_be_too_slow && (can_fall_back || can_split) => Decision::Probe,
+            None if may_lack_method => Decision::Probe,
             Some(Health::Responding) if can_fall_back => Decision::FallBack,
             Some(Health::Responding) if can_split => Decision::Split,
             _ if is_last => Decision::FailJob,
@@ -131,7 +137,7 @@ impl FailedTry {
 
     /// A gateway may reject an unknown or a large request with any status, even with 401.
     fn after_permanent_error(&self) -> Decision {
-        let next_step = if self.item_count > BUILTIN_BATCH_SIZE && !self.method.is_optimization() {
+        let next_step = if !self.has_builtin_size() && !self.method.is_optimization() {
             Decision::Split
         } else if self.method.fallback().is_some() {
             Decision::FallBack
@@ -193,10 +199,12 @@ impl FailedTry {
     fn isolate_transient_error(&self) -> Decision {
         // PouchDB sends GETs if its first `_bulk_get` fails (`supportsBulkGetMap`).
         let would_builtin_fall_back = self.is_unproven
-            && self.item_count <= BUILTIN_BATCH_SIZE
+            && self.has_builtin_size()
             && self.failure.class != ErrorClass::Timeout;
         if self.method.is_optimization() || would_builtin_fall_back {
             Decision::FallBack
+        } else if self.is_lasting() && self.is_broken_diff() {
+            Decision::FailJob
         } else if self.item_count > 1 {
             Decision::Split
         } else if self.has_item_tries_left() {
@@ -216,6 +224,18 @@ impl FailedTry {
             MAX_ITEM_TRIES
         };
         self.failures < max_tries && !self.follows_failed_item && !self.is_lasting()
+    }
+
+    /// A small diff only holds IDs, which hardly break a connection. The next attempt sends them in
+    /// one request, whereas the parts of a split would take a round trip each after the failure.
+    fn is_broken_diff(&self) -> bool {
+        let has_broken =
+            self.failure.class == ErrorClass::Network || self.failure.status == Some(BAD_GATEWAY);
+        self.method == Method::Diff && self.has_builtin_size() && has_broken
+    }
+
+    fn has_builtin_size(&self) -> bool {
+        self.item_count <= BUILTIN_BATCH_SIZE
     }
 
     fn is_refused_upload(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Pauses and paces the requests of all jobs if the server throttles one of them.
+//! Pauses and paces the requests of all jobs if the server throttles one of them, or is down.
 
 use std::time::Duration;
 
@@ -94,7 +94,11 @@ impl Throttle {
             self.tighten_pacing(cause);
         }
         let pause = retry_after.unwrap_or(DEFAULT_PAUSE).min(MAX_RETRY_DELAY);
-        self.paused_until = self.paused_until.max(Some(now + pause));
+        self.pause_until(now + pause);
+    }
+
+    pub(crate) fn pause_until(&mut self, time: Timestamp) {
+        self.paused_until = self.paused_until.max(Some(time));
     }
 
     fn tighten_pacing(&mut self, cause: ThrottleCause) {

@@ -278,6 +278,25 @@ fn does_not_deliver_the_item_whose_error_has_ended_the_job() {
 }
 
 #[test]
+fn leaves_a_diff_whose_connection_keeps_breaking_to_the_next_attempt() {
+    let lasting = Failure {
+        has_next_attempt: true,
+        backoff: Some(Duration::from_secs(3)),
+        ..Network.into()
+    };
+    let mut harness = Harness::new(JobConfig::new(Kind::Diff), 100);
+    assert_eq!(sizes_of(&harness.serve(lasting, |_| true)), [100]);
+    assert!(harness.has_failed());
+}
+
+#[test]
+fn falls_back_to_gets_if_only_bulk_get_has_ever_been_throttled() {
+    let mut harness = Harness::reading(10);
+    harness.serve(rate_limit(None), |request| request.method != ReadSingle);
+    harness.expect_delivery(10, &[]);
+}
+
+#[test]
 fn slows_down_soon_if_the_server_fails_every_diff() {
     let mut harness = Harness::new(JobConfig::new(Kind::Diff), 100);
     let fault_end = harness.now + Duration::from_secs(3);

@@ -21,7 +21,7 @@ const MAX_UNDELAYED_FAILURES: u32 = 10;
 const MAX_UNDELAYED_DIFF_FAILURES: u32 = 2;
 
 /// That delay. It bounds the requests to a server that refuses every item.
-const FAILING_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
+const FAILING_REQUEST_INTERVAL: Duration = Duration::from_secs(3);
 
 /// If no response arrives for this many timeouts, smaller requests will not get one either.
 const MAX_SILENT_TIMEOUTS: u32 = 3;
@@ -131,6 +131,11 @@ impl Recovery {
         }
         for (request, failure) in std::mem::take(&mut self.undecided) {
             self.decide(job, request, failure, Some(health), link, now);
+        }
+        // Otherwise, each job would find out by itself that the server is still down.
+        let is_waiting_for_server = health == Health::Down && self.fatal_item.is_none();
+        if let Some(retry_at) = self.retry_at.filter(|_| is_waiting_for_server) {
+            link.throttle.pause_until(retry_at);
         }
     }
 
@@ -312,8 +317,10 @@ impl Recovery {
             is_large_upload: request.method() == Method::Write
                 && request.known_bytes() >= MIN_OVERSIZED_BYTES,
             failures: earlier_failures + 1,
-            is_unproven: request.method() == Method::ReadLatest
-                && !link.methods.has_served_bulk_get(),
+            is_unproven: matches!(
+                request.method(),
+                Method::ReadOneReplica | Method::ReadLatest
+            ) && !link.methods.has_served_bulk_get(),
             is_silent: has_only_timed_out && !is_isolating_item,
             follows_failed_item: had_extended_timeout
                 || congestion.failed_items().are_retries_futile(),
