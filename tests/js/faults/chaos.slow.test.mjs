@@ -27,6 +27,18 @@ const SEEDS_BY_SITUATION = {
   'a pull restarts while a document fails': 432,
   '`cancel()` meets a checkpoint that is held': 261,
   'the feed fails after less than a batch': 313,
+  'the user types while the records of uploads have a gap': 642,
+  'a one-shot sync ends with an edit while those records have a gap': 389,
+  'calls keep failing between their two checkpoints': 208,
+  '`cancel()` interrupts the identification of the server': 1331,
+  '`first` selects a document whose conflict is resolved': 1626,
+  'a slow filter streams the rows of a live feed': 1532,
+  'a slow filter meets the plain route': 1981,
+  'the connections of all diffs break': 969,
+  'an outage meets ten diffs': 1666,
+  'the user types beyond a fault, and deletes a note': 383,
+  'the user renames a file that a one-shot push has listed': 595,
+  'a lookup fails with only one checkpoint': 464,
 };
 
 for (const [situation, seed] of Object.entries(SEEDS_BY_SITUATION)) {

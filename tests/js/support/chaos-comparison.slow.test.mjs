@@ -13,6 +13,7 @@ const BUILTIN = {
   failedCalls: 0,
   firstPushMs: 21_000,
   lastMs: 22_000,
+  deletionMs: 21_000,
   calls: 1,
   faultMs: 100,
   toldMs: 100,
@@ -40,6 +41,7 @@ const OTHER_DIFFERENCES = {
   'resumes-later': { pushResumeMs: 5600 },
   'first-document-later': { firstPushMs: 30_000 },
   'last-document-later': { lastMs: 30_000 },
+  'deletion-later': { deletionMs: 30_000 },
   'more-requests': { requests: 81 },
   'more-failed-requests': { failedRequests: 40 },
   'uploads-more': { uploadedBytes: 70_000 },
@@ -59,7 +61,7 @@ function findViolations(measures, fault = 'internalError') {
     steps: [
       { type: 'measure' },
       { type: 'failRequests', fault, durationMs: 20_000 },
-      { type: 'replicate', options: {}, maxBackoffMs: 4000 },
+      { type: 'replicate', options: {}, filter: { kind: 'selector' }, maxBackoffMs: 4000 },
     ],
   };
   return compare({ ...BUILTIN, ...measures }, BUILTIN, scenario).map(({ kind }) => kind);

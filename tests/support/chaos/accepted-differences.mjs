@@ -2,13 +2,38 @@
 // may concern data. docs/differences.md has the same table, which a test checks.
 
 import { MAINTENANCE_RETRY_AFTER_MS } from './gateway.mjs';
+import { hasServerFilter } from './scenario.mjs';
 
 /** The default of the `stallTimeout` option. */
 const STALL_TIMEOUT_MS = 20_000;
+/** Two more tries of a request, a fallback to the one that PouchDB sends, and a probe. */
+const EXTRA_REQUESTS_PER_FAILED_CALL = 4;
 /** The status counts the pending uploads when a push starts, is under way, and has caught up. */
 const STATUS_COUNTS = 3;
 /** `RESTORE_SAMPLE_ROWS` in js/pending/remote-state.ts. */
 const RESTORE_SAMPLE_ROWS = 100;
+
+/** Those of a count that only reads the latest edit. */
+const LOCAL_OPERATIONS_PER_COUNT = 25;
+/** A diff and a lookup of the files for each edit, and an upload and checkpoints for some. */
+const REQUESTS_PER_EDIT = 4;
+/** With their headers. */
+const RESPONSE_BYTES = 500;
+/** The time between two rounds. Each tries two documents with a diff, an upload and a probe. */
+const ROUND_MS = 3000;
+const COSTS_PER_ROUND = { 'more-requests': 6, 'more-failed-requests': 2 };
+/** The size of one row in a diff. */
+const DIFF_ROW_BYTES = 50;
+
+const ARRIVALS = ['first-document-later', 'last-document-later', 'deletion-later'];
+
+/** What it costs to download a backlog. The IDs in the requests count as uploaded bytes. */
+const BACKLOG_MEASURES = {
+  'downloads-more': 'downloadedBytes',
+  'uploads-more': 'uploadedBytes',
+  'searches-more': 'searchedChanges',
+  'more-local-operations': 'localOperations',
+};
 
 /**
  * @typedef {object} Case
@@ -31,7 +56,7 @@ export const ACCEPTED_DIFFERENCES = [
   {
     difference: 'Work pauses for as long as responses with `Retry-After` ask',
     reason: 'The server needs the pause. PouchDB ignores the header',
-    respects: ['first-document-later', 'last-document-later', 'resumes-later'],
+    respects: [...ARRIVALS, 'resumes-later'],
     getAllowance({ scenario, respect }) {
       const maintenance = scenario.steps.find(({ fault }) => fault === 'maintenance');
       if (!maintenance) return 0;
@@ -48,37 +73,82 @@ export const ACCEPTED_DIFFERENCES = [
     getAllowance: ({ scenario }) => (holdsBeyondTimeout(scenario) ? Infinity : 0),
   },
   {
+    difference: 'Without `retry`, a call tries a failed request again before it fails',
+    reason:
+      "Most failures affect a single request, and the plugin's parallel requests may have caused one",
+    respects: ['more-requests', 'more-failed-requests', 'uploads-more'],
+    getAllowance({ respect, plugin, builtin }) {
+      if (builtin.failedCalls === 0) return 0;
+      if (respect === 'uploads-more') return builtin.uploadedBytes / 2;
+      return plugin.failedCalls * EXTRA_REQUESTS_PER_FAILED_CALL;
+    },
+  },
+  {
+    difference:
+      'While requests for documents keep failing, they are divided and retried. That takes more requests, can repeat an upload whose response was lost, and can take longer',
+    reason:
+      'It finds the one document that fails, so that the others can pass. PouchDB sends its batch again, or gives up `_bulk_get` for dozens of parallel GETs',
+    respects: [...ARRIVALS, ...Object.keys(COSTS_PER_ROUND), 'uploads-more'],
+    getAllowance({ scenario: { steps }, respect, builtin }) {
+      if (ARRIVALS.includes(respect)) return steps.find(canBeAvoided)?.durationMs ?? 0;
+      if (respect === 'uploads-more')
+        return steps.some(({ fault }) => fault === 'resetAfter') ? builtin.uploadedBytes : 0;
+      // PouchDB sends fewer requests only because each of its tries takes so long.
+      if (!steps.some(hasPhoto)) return 0;
+      const roundCount = (steps.find(failsUploads)?.durationMs ?? 0) / ROUND_MS;
+      return roundCount * COSTS_PER_ROUND[respect];
+    },
+  },
+  {
     difference:
       'A call that cannot read its checkpoint has already downloaded documents, which it discards',
     reason: 'Starting from the local checkpoint saves a healthy call two or three round trips',
-    respects: ['downloads-more', 'searches-more'],
+    respects: Object.keys(BACKLOG_MEASURES),
     getAllowance({ scenario, respect, plugin, builtin }) {
       if (!scenario.steps.some(({ endpoint }) => endpoint === '_local')) return 0;
-      const backlog =
-        respect === 'downloads-more' ? builtin.downloadedBytes : builtin.searchedChanges;
-      return plugin.calls * backlog;
+      return plugin.calls * builtin[BACKLOG_MEASURES[respect]];
     },
   },
   {
     difference:
-      'Local changes are read more often if the app observes the status, or has only one checkpoint',
+      'Local changes are read more often if the app observes the status, and compared more often if it has only one checkpoint',
     reason:
       'Pending uploads have to be counted, and each attempt has to look for a restore. PouchDB does neither',
-    respects: ['more-local-operations'],
-    getAllowance({ scenario: { steps }, plugin }) {
+    respects: ['more-local-operations', 'uploads-more'],
+    getAllowance({ scenario: { steps }, respect, plugin }) {
+      const samples = steps.some(({ options }) => options?.checkpoint) ? plugin.failedRequests : 0;
+      if (respect === 'uploads-more') return samples * RESTORE_SAMPLE_ROWS * DIFF_ROW_BYTES;
       const imports = steps.filter(({ type, writer }) => type === 'import' && writer !== 'server');
       const changeCount = imports.reduce((sum, { count }) => sum + count, 0);
-      const counts = steps.some(({ observesStatus }) => observesStatus) ? STATUS_COUNTS : 0;
-      const samples = steps.some(({ options }) => options?.checkpoint) ? plugin.failedRequests : 0;
-      return counts * changeCount + samples * RESTORE_SAMPLE_ROWS;
+      const editOperations = countAutosaves(steps) * LOCAL_OPERATIONS_PER_COUNT;
+      const isObserved = steps.some(({ observesStatus }) => observesStatus);
+      const counts = isObserved ? STATUS_COUNTS * changeCount + editOperations : 0;
+      return counts + samples * RESTORE_SAMPLE_ROWS;
     },
   },
   {
-    difference: 'With `filesLast`, the last file arrives up to two round trips later',
-    reason: 'Files and the deletions behind them get a diff of their own, after the notes',
-    respects: ['last-document-later'],
-    getAllowance: ({ scenario: { apps, deployment } }) =>
-      apps[0].fastSync.filesLast ? 2 * deployment.roundTripMs : 0,
+    difference:
+      'With `first` or `filesLast`, the other documents or the files wait for a search of the feed. Edits are compared while files are on their way',
+    reason: 'The app has asked for that order. PouchDB does nothing else during an upload',
+    respects: [
+      ...ARRIVALS,
+      'resumes-later',
+      'more-requests',
+      'downloads-more',
+      'more-local-operations',
+    ],
+    getAllowance({ scenario: { apps, deployment, steps }, respect, plugin }) {
+      const { first, filesLast } = apps[0].fastSync;
+      const editCount = filesLast && steps.some(hasPhoto) ? countAutosaves(steps) : 0;
+      if (respect === 'more-requests') return editCount * REQUESTS_PER_EDIT;
+      if (respect === 'downloads-more') return editCount * REQUESTS_PER_EDIT * RESPONSE_BYTES;
+      if (respect === 'more-local-operations') return editCount * 2 * LOCAL_OPERATIONS_PER_COUNT;
+      const searchMs = plugin.searchedChanges * (deployment.filterMs ?? 0);
+      if (first && (first.doc_ids || steps.some(hasServerFilter))) return searchMs;
+      if (!filesLast || respect !== 'last-document-later') return 0;
+      // Files and the deletions behind them get a diff of their own.
+      return (steps.some(hasServerFilter) ? searchMs : 0) + 2 * deployment.roundTripMs;
+    },
   },
 ];
 
@@ -87,4 +157,30 @@ function holdsBeyondTimeout({ apps: [app], steps }) {
   const { options } = steps.findLast(({ type }) => type === 'replicate');
   const timeoutMs = Math.max(app.fastSync.stallTimeout ?? STALL_TIMEOUT_MS, options.timeout ?? 0);
   return steps.some(({ type, durationMs }) => type === 'holdRequests' && durationMs >= timeoutMs);
+}
+
+/** @param {any} step */
+function failsUploads({ type, endpoint, minBytes }) {
+  return type === 'failRequests' && (endpoint === '_bulk_docs' || minBytes > 0);
+}
+
+/**
+ * Whether PouchDB gets around a fault: with GETs, or with a diff that finds an upload stored.
+ *
+ * @param {any} step
+ */
+function canBeAvoided({ type, endpoint, direction, fault }) {
+  if (type === 'refuseDocuments') return direction === 'pull';
+  return type === 'failRequests' && (endpoint === '_bulk_get' || fault === 'resetAfter');
+}
+
+/** @param {any} step */
+function hasPhoto({ writer, photoBytes, bytes }) {
+  return writer === 0 && Boolean(photoBytes ?? bytes);
+}
+
+/** @param {any[]} steps */
+function countAutosaves(steps) {
+  const autosaves = steps.filter(({ type, writer }) => type === 'autosave' && writer === 0);
+  return autosaves.reduce((sum, { count }) => sum + count, 0);
 }

@@ -3,6 +3,7 @@
 
 import { ACCEPTED_DIFFERENCES } from './accepted-differences.mjs';
 import { REPORT_DELAY_MS } from './refused-documents.mjs';
+import { hasServerFilter, PHOTO_BYTES } from './scenario.mjs';
 
 /** @import { Measures } from './measurement.mjs' */
 /** @import { Violation } from './oracle.mjs' */
@@ -10,14 +11,15 @@ import { REPORT_DELAY_MS } from './refused-documents.mjs';
 const DELAY_MS = 5000;
 const DELAY_FACTOR = 1.1;
 const COST_FACTOR = 1.5;
+const BASE64_PHOTO_BYTES = (PHOTO_BYTES * 4) / 3;
 
 /** A cost may be `COST_FACTOR` times that of the built-in replicator, and this margin on top. */
 const COSTS = [
   { kind: 'more-requests', measure: 'requests', margin: 20, isPerCall: true },
   { kind: 'more-failed-requests', measure: 'failedRequests', margin: 20, isPerCall: true },
   { kind: 'uploads-more', measure: 'uploadedBytes', margin: 50_000 },
-  { kind: 'downloads-more', measure: 'downloadedBytes', margin: 50_000 },
-  { kind: 'searches-more', measure: 'searchedChanges', margin: 1000 },
+  { kind: 'downloads-more', measure: 'downloadedBytes', margin: 50_000, growsWithFeed: true },
+  { kind: 'searches-more', measure: 'searchedChanges', margin: 1000, growsWithFeed: true },
   { kind: 'more-local-operations', measure: 'localOperations', margin: 2000, isPerCall: true },
 ];
 
@@ -36,7 +38,7 @@ const COSTS = [
  * @returns {Violation[]}
  */
 export function compare(plugin, builtin, scenario) {
-  const limits = getFailureLimits(builtin, scenario);
+  const limits = getFailureLimits(plugin, builtin, scenario);
   // Whoever stops halfway has lower costs, and other data.
   const haveFinished = plugin.missingIds.length === 0 && builtin.missingIds.length === 0;
   if (haveFinished)
@@ -75,18 +77,19 @@ function compareData(plugin, builtin) {
 }
 
 /**
+ * @param {Measures} plugin
  * @param {Measures} builtin
  * @param {any} scenario
  * @returns {Limit[]}
  */
-function getFailureLimits(builtin, scenario) {
+function getFailureLimits(plugin, builtin, scenario) {
   const limits = [
     { kind: 'crashes-server', measure: 'serverCrashes', limit: builtin.serverCrashes },
   ];
   if (
     builtin.failedCalls === 0 &&
     builtin.missingIds.length === 0 &&
-    !hasEscapedFault(builtin, scenario)
+    !hasEscapedFault(plugin, builtin, scenario)
   )
     limits.push({ kind: 'fails', measure: 'failedCalls', limit: 0 });
   if (builtin.toldMs !== undefined) {
@@ -111,13 +114,19 @@ function getTimeLimits(plugin, builtin, scenario) {
     { kind: 'first-document-later', measure: 'firstPushMs' },
     { kind: 'first-document-later', measure: 'firstPullMs' },
     { kind: 'last-document-later', measure: 'lastMs' },
+    { kind: 'deletion-later', measure: 'deletionMs' },
   ];
   const isComparable = ({ measure }) =>
-    !(plugin.faultMs < plugin[measure] && hasEscapedFault(builtin, scenario, builtin[measure]));
+    !(
+      plugin.faultMs < plugin[measure] &&
+      hasEscapedFault(plugin, builtin, scenario, builtin[measure])
+    );
+  const toLimit = (builtinMs) =>
+    builtinMs * DELAY_FACTOR + marginMs + getPauseMs(scenario, builtinMs);
   return [
     ...arrivals
       .filter(isComparable)
-      .map((each) => ({ ...each, limit: builtin[each.measure] * DELAY_FACTOR + marginMs })),
+      .map((each) => ({ ...each, limit: toLimit(builtin[each.measure]) })),
     ...['pushResumeMs', 'pullResumeMs'].map((measure) => ({
       kind: 'resumes-later',
       measure,
@@ -133,28 +142,75 @@ function getTimeLimits(plugin, builtin, scenario) {
  * @returns {Limit[]}
  */
 function getCostLimits(plugin, builtin, scenario) {
-  if (plugin.faultMs !== undefined && hasEscapedFault(builtin, scenario)) return [];
+  if (plugin.faultMs !== undefined && hasEscapedFault(plugin, builtin, scenario)) return [];
   // The app repeats a one-shot call while work is left, so whoever ends sooner is called more often.
   const callRatio = Math.max(1, plugin.calls / builtin.calls);
-  return COSTS.map(({ kind, measure, margin, isPerCall }) => ({
-    kind,
-    measure,
-    limit: builtin[measure] * (isPerCall ? callRatio : 1) * COST_FACTOR + margin,
-  }));
+  // Each further call also reads the rows that the previous one has uploaded.
+  const isCalledAgain = plugin.calls - plugin.failedCalls > builtin.calls - builtin.failedCalls;
+  // Without a filter, the server sends each row that it reads, so the bytes cover that.
+  const isComparable = ({ measure, growsWithFeed }) =>
+    !(growsWithFeed && isCalledAgain) &&
+    (measure !== 'searchedChanges' || scenario.steps.some(hasServerFilter));
+  const costs = COSTS.filter(isComparable);
+  return costs.map(({ kind, measure, margin, isPerCall }) => {
+    const expected = builtin[measure] * (isPerCall ? callRatio : 1);
+    const lost = getCancelledBytes(scenario, measure);
+    return { kind, measure, limit: expected * COST_FACTOR + margin + lost };
+  });
 }
 
 /**
- * Returns whether a fault has begun during the sync, and has not affected a run until the given
- * time. A few milliseconds can decide that, and such a run is no measure for one that was affected.
+ * A few milliseconds decide whether a photo is complete before `cancel()`, or is transferred again.
  *
- * @param {Measures} run
+ * @param {any} scenario
+ * @param {string} measure
+ */
+function getCancelledBytes({ steps }, measure) {
+  const addsPhoto = ({ type, writer = 0, photoBytes }) =>
+    (photoBytes || type === 'rename') &&
+    measure === (writer === 'server' ? 'downloadedBytes' : 'uploadedBytes');
+  return steps.some(isCancel) && steps.some(addsPhoto) ? BASE64_PHOTO_BYTES : 0;
+}
+
+/** @param {any} step */
+function isCancel({ type }) {
+  return type === 'cancel';
+}
+
+/**
+ * Returns the time between `cancel()` and the next call, if an event was before that call. PouchDB
+ * finishes its upload after `cancel()`, whereas the plugin aborts it.
+ *
+ * @param {any} scenario
+ * @param {number} eventMs
+ */
+function getPauseMs({ steps }, eventMs) {
+  const measured = steps.slice(steps.findIndex(({ type }) => type === 'measure') + 1);
+  const getStartMs = (index) =>
+    measured.slice(0, index + 1).reduce((sum, { delayMs = 0 }) => sum + delayMs, 0);
+  const cancelIndex = measured.findIndex(isCancel);
+  const callIndex = measured.findIndex(
+    ({ type }, index) => index > cancelIndex && type === 'replicate',
+  );
+  if (cancelIndex < 0 || eventMs > getStartMs(callIndex)) return 0;
+  return getStartMs(callIndex) - getStartMs(cancelIndex);
+}
+
+/**
+ * Returns whether a fault has begun during the sync, and has not affected the built-in replicator
+ * until the given time. A few milliseconds can decide that, and such a run is no measure for one that
+ * was affected.
+ *
+ * @param {Measures} plugin
+ * @param {Measures} builtin
  * @param {any} scenario
  * @param {number} [untilMs]
  */
-function hasEscapedFault({ faultMs }, { steps }, untilMs = Infinity) {
+function hasEscapedFault(plugin, builtin, { steps }, untilMs = Infinity) {
   const measured = steps.slice(steps.findIndex(({ type }) => type === 'measure'));
   const duringSync = measured.slice(measured.findIndex(({ type }) => type === 'replicate'));
-  return duringSync.some(({ durationMs }) => durationMs) && !(faultMs < untilMs);
+  if (!duringSync.some(({ durationMs }) => durationMs)) return false;
+  return !(builtin.faultMs < untilMs) || (plugin.wasFailedByServer && !builtin.wasFailedByServer);
 }
 
 /** @param {import('./accepted-differences.mjs').Case} input */

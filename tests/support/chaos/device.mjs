@@ -375,7 +375,8 @@ export class Device {
    * @param {string} database
    */
   async isObstructed(database) {
-    return this.#app.usesPlainRoute && this.oracle(database).hasObstacles({});
+    if (!this.#app.usesPlainRoute) return false;
+    return this.#context.server.rewritesUrls || this.oracle(database).hasObstacles({});
   }
 
   /**
@@ -391,7 +392,7 @@ export class Device {
     const dependsOnBuiltin = !this.#app.usesPlainRoute;
     for (let attempt = 1; attempt <= MAX_FINAL_ATTEMPTS; attempt++) {
       await sleep(ATTEMPT_DELAY_MS);
-      const mayLoseRace = attempt === 1 && (await this.#mayPullCorruptAncestor(oracle));
+      const mayLoseRace = attempt === 1 && (await this.#mayPullUnreadableAncestor(oracle));
       const session = await this.replicate({ database, direction, mode: 'once', observesStatus });
       await session.waitUntilCaughtUp();
       const { error, scope } = session;
@@ -410,9 +411,10 @@ export class Device {
    *
    * @param {Oracle} oracle
    */
-  async #mayPullCorruptAncestor(oracle) {
+  async #mayPullUnreadableAncestor(oracle) {
     const { usesPlainRoute, config } = this.#app;
-    return usesPlainRoute && config.autoCompaction && oracle.hasUnsentEditOfCorruptDocument();
+    if (!usesPlainRoute || !config.autoCompaction) return false;
+    return this.#context.server.rewritesUrls || oracle.hasUnsentEditOfCorruptDocument();
   }
 
   /** @param {string} database */

@@ -19,8 +19,10 @@ import { DATABASE_NAMES } from './scenario.mjs';
  * @property {number} failedCalls Those that have ended with an error.
  * @property {number} [firstPushMs] When the first revision arrived on the server.
  * @property {number} [firstPullMs] When the first revision arrived on the device.
+ * @property {number} [deletionMs] When the device's deletion of {@link DELETED_ID} arrived.
  * @property {number} [lastMs] When the last revision arrived.
  * @property {number} [faultMs] When a request first met a fault.
+ * @property {boolean} wasFailedByServer Unlike an outage, such a fault only meets some requests.
  * @property {number} [toldMs] When the app first learned of a failure.
  * @property {number} silentMs For how long requests had been failing before that, at most.
  * @property {number} [pushResumeMs] The time from the end of the faults until a push that they had
@@ -39,6 +41,8 @@ import { DATABASE_NAMES } from './scenario.mjs';
 export const WATCHED_PREFIX = 'list-';
 /** The ID of a file before and after it is renamed. The server's states of both are recorded. */
 export const RENAMED_IDS = ['scan', 'contract'];
+/** The ID of the document that the user deletes. */
+export const DELETED_ID = 'receipt';
 
 const [MAIN_DATABASE] = DATABASE_NAMES;
 /** The measurement continues for this long after the last work, to include what follows it. */
@@ -128,6 +132,8 @@ export class Measurement {
   /** @param {any} step */
   async #call(step) {
     this.#counts.calls += 1;
+    // The app has ended the previous call, which can no longer report its failures.
+    this.#failingSince.clear();
     this.#session = await this.#device.replicate({ ...step, isMeasured: true });
     const { replication } = this.#session;
     const hasStatus = step.observesStatus && this.#device.app.plugin;
@@ -209,6 +215,7 @@ export class Measurement {
   #onPushed(ids) {
     this.#times.firstPushMs ??= this.#now;
     this.#times.lastMs = this.#now;
+    if (ids.includes(DELETED_ID)) this.#times.deletionMs = this.#now;
     this.#recordWork('push');
     const remote = new RemoteReplica(this.#server.database());
     for (const id of ids.filter(isWatched)) this.#recordState('server', id, remote.leafDocs(id));
@@ -278,6 +285,7 @@ export class Measurement {
       ...this.#times,
       ...Object.fromEntries(costs),
       faultMs: this.#faultMs,
+      wasFailedByServer: this.#server.hasFailedRequest,
     };
   }
 }

@@ -400,6 +400,7 @@ export class Oracle {
     const mayBePassed = (/** @type {Leaf} */ leaf) =>
       this.#wasOnServer(leaf) ||
       this.#server.wasRefusedAlone(leaf.id) ||
+      this.#server.hasFailedInRow(leaf.id) ||
       this.#server.keepsFailingToCompare(this.#user, leaf.id);
     const isDeferred = await Promise.all(outstanding.map(mayBeDeferred));
     this.#reportLeaves(

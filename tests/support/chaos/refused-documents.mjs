@@ -13,6 +13,7 @@ import { sleep } from './runtime.mjs';
  * @typedef {object} Refusal
  * @property {Direction} direction
  * @property {string[]} ids All documents of the request.
+ * @property {number} status
  * @property {number} bytes The size of its body.
  * @property {number} endsAt When the server accepts the documents again.
  */
@@ -45,7 +46,7 @@ export function createRefusalFaults({ direction, status, durationMs }, onRefusal
   const getIds = direction === 'push' ? getUploadedIds : getDownloadedIds;
   const respond = faults.status(status, { error: 'quota_exceeded', reason: 'No space is left.' });
   const before = (/** @type {LogEntry} */ request, /** @type {AbortSignal} */ signal) => {
-    onRefusal(request, { direction, ids: getIds(request), bytes: request.bytesIn, endsAt });
+    onRefusal(request, { direction, status, ids: getIds(request), bytes: request.bytesIn, endsAt });
     return respond.before(request, signal);
   };
   return [
@@ -129,7 +130,9 @@ export class RefusalChecker {
     if (isOneShotPush && this.#refusalCount > MAX_ONE_SHOT_UPLOADS)
       this.#report('too-many-refused', `a one-shot push has sent ${this.#refusalCount} uploads`);
     if (!this.#isReported) this.#checkBounds(refusal);
-    if (!this.#isWaitingForReport) await this.#expectReport(refusal);
+    // A size limit only shows how to divide the work, which has not failed yet.
+    const isTooMuchAtOnce = refusal.status === 413 && new Set(refusal.ids).size > 1;
+    if (!this.#isWaitingForReport && !isTooMuchAtOnce) await this.#expectReport(refusal);
   }
 
   /** @param {Refusal} refusal */

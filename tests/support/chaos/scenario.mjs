@@ -68,3 +68,8 @@ export function forceRoute(scenario, route) {
 export function isSituation({ steps }) {
   return steps.some(({ type }) => type === 'measure');
 }
+
+/** @param {any} step */
+export function hasServerFilter({ filter }) {
+  return filter !== undefined && filter.kind !== 'function';
+}

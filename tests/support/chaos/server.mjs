@@ -278,10 +278,34 @@ export class Server {
     return this.#couch.log.find(({ fault }) => fault)?.start ?? Infinity;
   }
 
+  /** Whether a fault has made the server fail a request, rather than only delay it. */
+  get hasFailedRequest() {
+    return this.#couch.log.some(({ fault }) => fault && !/^(delay|hold)/.test(fault));
+  }
+
   /** Whether the gateway can make a request fail even after all transient faults have ended. */
   get hasRestrictiveGateway() {
     const { maxBodyBytes, rateLimit, decodesUrls } = this.#deployment;
     return Boolean(maxBodyBytes || rateLimit || decodesUrls);
+  }
+
+  /** Whether the gateway decodes paths, so that some attachments cannot be read with a GET. */
+  get rewritesUrls() {
+    return Boolean(this.#deployment.decodesUrls);
+  }
+
+  /**
+   * Whether an upload of only this document has failed right after another one. Once a failure is
+   * lasting, a document gets no second try before others pass it.
+   *
+   * @param {string} id
+   */
+  hasFailedInRow(id) {
+    const uploads = this.#couch.findRequests(/_bulk_docs/);
+    const isAlone = (upload) => getUploadedDocs(upload).every(({ _id }) => _id === id);
+    return uploads.some(
+      (upload, index) => upload.fault && uploads[index - 1]?.fault && isAlone(upload),
+    );
   }
 
   /** Lifts all limits, and repairs the gateway's paths and the corrupt documents. */

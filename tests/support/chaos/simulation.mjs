@@ -122,16 +122,22 @@ class Simulation {
   async #runSteps() {
     const { apps, steps } = this.#scenario;
     for (const [index, device] of this.#devices.entries()) await this.#launch(device, apps[index]);
+    // Either replicator may have to wait in `cancel()`, which must not shift the later steps.
+    let lateMs = 0;
     for (const [index, step] of steps.entries()) {
+      const recoveredMs = Math.min(lateMs, step.delayMs);
+      lateMs -= recoveredMs;
       if (step.atRequest)
         await this.#devices[step.device].waitForRequest(step.atRequest, step.delayMs);
-      else await sleep(step.delayMs);
+      else await sleep(step.delayMs - recoveredMs);
       this.#log(JSON.stringify(step));
       this.#faultsEndAt = Math.max(this.#faultsEndAt, Date.now() + (step.durationMs ?? 0));
       if (step.durationMs && step.type !== 'refuseDocuments')
         this.#server.recordOtherFault(step.durationMs);
       if (step.durationMs) this.#measurement?.recordFault(step.durationMs);
+      const startedAt = Date.now();
       await this.#runStep(step, `step${index}`);
+      if (this.#measurement && step.type === 'cancel') lateMs += Date.now() - startedAt;
     }
     await Promise.all(this.#backgroundSteps);
   }

@@ -5,7 +5,7 @@
 // Another device is not simulated. Its changes are written directly to the server.
 
 import fc from 'fast-check';
-import { RENAMED_IDS, WATCHED_PREFIX } from './measurement.mjs';
+import { DELETED_ID, RENAMED_IDS, WATCHED_PREFIX } from './measurement.mjs';
 import { REFUSED_PREFIX } from './refused-documents.mjs';
 import { DATABASE_NAMES, optional, PHOTO_BYTES, weighted } from './scenario.mjs';
 
@@ -150,7 +150,7 @@ const downloadedChunks = fc.constant([
 ]);
 
 const deletion = episode({ writer }, (fields) => [
-  { type: 'edit', id: 'receipt', operation: 'delete', ...fields },
+  { type: 'edit', id: DELETED_ID, operation: 'delete', ...fields },
 ]);
 
 const newDocument = episode({ writer, photoBytes: optional(30, PHOTO_BYTES) }, (fields) => [
@@ -343,8 +343,74 @@ const combination = weighted(
   [1, combine({ call: { mode: 'once', timeout: 600_000 } }, indexing, -1)],
 );
 
+/** The user keeps typing in two notes beyond a fault, and then deletes a third. */
+const typingBeyondFault = episode({ fault: failure }, (fields) => [
+  { type: 'autosave', writer: 0, id: 'letter', count: 100, intervalMs: 300 },
+  { type: 'autosave', writer: 0, id: 'contents', count: 100, intervalMs: 300 },
+  { type: 'failRequests', endpoint: '_bulk_docs', durationMs: 8000, afterMs: 2000, ...fields },
+  { type: 'edit', writer: 0, id: DELETED_ID, operation: 'delete', afterMs: 14_000 },
+]);
+
+/** The user renames a file whose last edit the push has listed, but not yet read. */
+const renamedWhilePending = episode(
+  { atRequest: fc.constantFrom('_revs_diff', '_bulk_docs') },
+  (fields) => [
+    { type: 'import', writer: 0, count: 300, textBytes: 10 },
+    { type: 'autosave', writer: 0, id: FILE_ID, count: 1, intervalMs: 0 },
+    { type: 'rename', id: FILE_ID, newId: NEW_FILE_ID, afterMs: 5000, ...fields },
+  ],
+);
+
+/** A note arrives while the server fails to confirm that it still has it. */
+const pullDuringDiffFault = episode({ fault: failure }, (fields) => [
+  { type: 'failRequests', endpoint: '_revs_diff', durationMs: 20_000, ...fields },
+  { type: 'import', writer: 'server', count: 1, textBytes: 200 },
+]);
+
+const manyPhotosDuringFault = episode(
+  { fault: fc.constantFrom('internalError', 'badGateway', 'resetAfter') },
+  (fields) => [
+    { type: 'import', writer: 0, count: 6, textBytes: 10, photoBytes: PHOTO_BYTES },
+    { type: 'failRequests', endpoint: '_bulk_docs', durationMs: 90_000, ...fields },
+  ],
+);
+
+/** The user keeps typing in a note whose new photo waits behind others. */
+const typingBehindPhotos = fc.constant([
+  { type: 'import', writer: 0, count: 6, textBytes: 10, photoBytes: PHOTO_BYTES },
+  {
+    type: 'attach',
+    writer: 0,
+    id: 'letter',
+    names: ['page.jpg'],
+    contentType: 'image/jpeg',
+    bytes: PHOTO_BYTES,
+  },
+  { type: 'autosave', writer: 0, id: 'letter', count: 60, intervalMs: 300 },
+]);
+
+const OBSERVED_SYNC = { ...LIVE_SYNC, observesStatus: true, isLiveWithoutRetry: undefined };
+
+/** Like {@link combination}. It is drawn last, so that adding to it leaves most seeds as they are. */
+const laterCombination = weighted(
+  [95, fc.constant(undefined)],
+  [1, combine({ call: OBSERVED_SYNC }, typingBeyondFault, 12_000)],
+  [1, combine({ call: { direction: 'sync', mode: 'once' } }, renamedWhilePending, -1)],
+  [1, combine({ call: { ...OBSERVED_SYNC, checkpoint: 'source' } }, pullDuringDiffFault, 12_000)],
+  [1, combine({ call: OBSERVED_SYNC }, manyPhotosDuringFault, -1)],
+  [
+    1,
+    combine(
+      { call: LIVE_SYNC, app: { fastSync: { filesLast: true } } },
+      typingBehindPhotos,
+      12_000,
+    ),
+  ],
+);
+
 /** @param {any} generated */
-function applyCombination({ combination: { timeline: steps, ...overrides }, ...generated }) {
+function applyCombination({ combination: earlier, laterCombination: later, ...generated }) {
+  const { timeline: steps, ...overrides } = later ?? earlier;
   const combined = { ...generated, timeline: steps ?? generated.timeline };
   for (const [name, fields] of Object.entries(overrides))
     combined[name] = { ...generated[name], ...fields };
@@ -382,7 +448,7 @@ function toPastSteps(
   const steps = [
     { type: 'import', writer: 'server', count: 10, textBytes: 200 },
     save('server', 'note'),
-    save('server', 'receipt'),
+    save('server', DELETED_ID),
     ...(localDocument ? [save(0, localDocument)] : []),
   ];
   if (!sync) return steps;
@@ -451,6 +517,7 @@ export const situations = fc
     backlogs: fc.tuple(backlog('server'), backlog(0)),
     timeline,
     combination,
+    laterCombination,
   })
   .map(applyCombination)
   .map(toScenario)
