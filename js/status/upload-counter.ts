@@ -74,6 +74,7 @@ export class UploadCounter {
 
   /** A count that ends meanwhile must not report the push as up to date. Another one follows. */
   #isConfirming = false;
+  #areRecordsComplete = false;
 
   #needsCount = false;
   #isCountScheduled = false;
@@ -256,6 +257,7 @@ export class UploadCounter {
       remoteState.local.log.ignoreFailureOf('Confirming the uploads'),
     );
     this.#isConfirming = false;
+    this.#areRecordsComplete = Boolean(areRecordsComplete);
     if (this.#controller.signal.aborted) return;
     // A count reads all pulled changes. Unless it is shown, it is only needed to tell whether a
     // one-shot replication leaves documents behind.
@@ -304,7 +306,8 @@ export class UploadCounter {
       if (version === this.#version) this.#pending.clearConfirmations();
       this.#pending.startScan();
       // Changes that PouchDB's own replicator has pushed are only recorded for an observed status.
-      const minSeq = isObserved() ? 0 : seqNumber(getPushAttempt()?.since ?? 0);
+      const trustsCheckpoint = this.#areRecordsComplete && !isObserved();
+      const minSeq = trustsCheckpoint ? seqNumber(getPushAttempt()?.since ?? 0) : 0;
       const scanOptions = { signal, resumePoint: this.#resumePoint, minSeq };
       const scanning = scanPending(local, remote.pouch, pushOptions, scanOptions);
       const scan = await scanning.catch(local.log.ignoreFailureOf('Counting pending uploads'));
