@@ -275,6 +275,7 @@ export class WaitingDocuments {
   /** Leaves a document waiting as it is. */
   keep(id: string): void {
     this.#idsInBatch.delete(id);
+    this.#outdatedIdsInBatch.delete(id);
   }
 
   /** Adds a row that the feed has passed on after its page. */
@@ -444,8 +445,7 @@ export class WaitingDocuments {
     entry.wait = wait;
     entry.wasTriedInAttempt = true;
     this.#entries.set(change.id, entry);
-    this.#idsInBatch.delete(change.id);
-    this.#outdatedIdsInBatch.delete(change.id);
+    this.keep(change.id);
     return entry;
   }
 

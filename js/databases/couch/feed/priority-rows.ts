@@ -37,6 +37,7 @@ export async function listPriorityDocs(
     readChanges(source, settings, filter, rowLimit);
   if (doc_ids && !selector) return (await read({ doc_ids }, limit)).matches;
   if (isFiltered) return (await read({}, limit)).matches;
+  // Unless most of the newest rows are deletions, this needs no selector, and so no second request.
   if (limit && !selector) {
     const { matches, deletionCount } = await read({}, 2 * limit);
     if (matches.length >= limit || deletionCount <= limit) return matches.slice(0, limit);
