@@ -64,7 +64,7 @@ const CLASS_BY_CODE = new Map<string | undefined, ErrorClass>([
  */
 export const MAX_TRIES: Readonly<Record<ErrorClass, number>> = {
   throttled: 7,
-  network: 2,
+  network: 3,
   invalidResponse: 3,
   serverError: 3,
   gatewayError: 3,

@@ -14,6 +14,9 @@ import { retryAfterOf } from './retry-after.js';
 /** The delay after the first failure. Short, because most failures affect a single request. */
 const INITIAL_RETRY_DELAY_MS = 250;
 
+/** Each call of an app that is offline costs this many requests. PouchDB sends one. */
+const MAX_OFFLINE_TRIES = 2;
+
 /** If the server asks for a longer delay, the attempt fails. */
 export const MAX_RETRY_DELAY_MS = 60_000;
 
@@ -107,5 +110,7 @@ function maxTriesFor(error: unknown, firstFailureAt: number, options: RetryOptio
   const mayBeRateLimit =
     isNetworkError(error) && options.liveness?.hasRespondedSince(firstFailureAt);
   if (mayBeConnectionLimit || mayBeRateLimit) return MAX_TRIES.throttled;
+  const hasNeverResponded = options.liveness?.hasRespondedSince(-Infinity) === false;
+  if (isNetworkError(error) && hasNeverResponded) return MAX_OFFLINE_TRIES;
   return options.maxTriesOf?.(error) ?? MAX_TRIES[errorClass];
 }
