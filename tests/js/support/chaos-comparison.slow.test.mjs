@@ -16,6 +16,7 @@ const BUILTIN = {
   deletionMs: 21_000,
   calls: 1,
   faultMs: 100,
+  wasFailedByServer: true,
   toldMs: 100,
   silentMs: 0,
   pushResumeMs: 500,

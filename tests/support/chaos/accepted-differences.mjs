@@ -6,8 +6,10 @@ import { hasServerFilter } from './scenario.mjs';
 
 /** The default of the `stallTimeout` option. */
 const STALL_TIMEOUT_MS = 20_000;
-/** Two more tries of a request, a fallback to the one that PouchDB sends, and a probe. */
-const EXTRA_REQUESTS_PER_FAILED_CALL = 4;
+/** For each direction, two more tries, and a probe or a try on a new connection. */
+const EXTRA_REQUESTS_PER_FAILED_CALL = 6;
+/** Raises the limit to three times PouchDB's bytes, for three tries. */
+const EXTRA_BYTES_FACTOR = 1.5;
 /** The status counts the pending uploads when a push starts, is under way, and has caught up. */
 const STATUS_COUNTS = 3;
 /** `RESTORE_SAMPLE_ROWS` in js/pending/remote-state.ts. */
@@ -73,13 +75,13 @@ export const ACCEPTED_DIFFERENCES = [
     getAllowance: ({ scenario }) => (holdsBeyondTimeout(scenario) ? Infinity : 0),
   },
   {
-    difference: 'Without `retry`, a call tries a failed request again before it fails',
+    difference: 'Without `retry`, a call tries a failed request about three times before it fails',
     reason:
       "Most failures affect a single request, and the plugin's parallel requests may have caused one",
     respects: ['more-requests', 'more-failed-requests', 'uploads-more'],
     getAllowance({ respect, plugin, builtin }) {
       if (builtin.failedCalls === 0) return 0;
-      if (respect === 'uploads-more') return builtin.uploadedBytes / 2;
+      if (respect === 'uploads-more') return builtin.uploadedBytes * EXTRA_BYTES_FACTOR;
       return plugin.failedCalls * EXTRA_REQUESTS_PER_FAILED_CALL;
     },
   },

@@ -148,7 +148,7 @@ function getCostLimits(plugin, builtin, scenario) {
   // Each further call also reads the rows that the previous one has uploaded.
   const isCalledAgain = plugin.calls - plugin.failedCalls > builtin.calls - builtin.failedCalls;
   // Without a filter, the server sends each row that it reads, so the bytes cover that.
-  const isComparable = ({ measure, growsWithFeed }) =>
+  const isComparable = ({ measure, growsWithFeed = false }) =>
     !(growsWithFeed && isCalledAgain) &&
     (measure !== 'searchedChanges' || scenario.steps.some(hasServerFilter));
   const costs = COSTS.filter(isComparable);
@@ -166,7 +166,7 @@ function getCostLimits(plugin, builtin, scenario) {
  * @param {string} measure
  */
 function getCancelledBytes({ steps }, measure) {
-  const addsPhoto = ({ type, writer = 0, photoBytes }) =>
+  const addsPhoto = ({ type, writer, photoBytes }) =>
     (photoBytes || type === 'rename') &&
     measure === (writer === 'server' ? 'downloadedBytes' : 'uploadedBytes');
   return steps.some(isCancel) && steps.some(addsPhoto) ? BASE64_PHOTO_BYTES : 0;
