@@ -113,9 +113,8 @@ export class RevisionQueue {
     const documents = batch.splice(0, this.#readsWholeBatches ? batch.length : fittingCount);
     if (batch.length === 0) this.#unread.shift();
     const revisions = leavesOfAll(documents);
-    const builtinCount = this.#readsWholeBatches ? revisions.length : BUILTIN_BATCH_SIZE;
     const allReads = await (this.#source.isRemote
-      ? this.#readRemote(revisions, builtinCount)
+      ? this.#readRemote(revisions)
       : this.#readLocal(revisions));
     let totalBytes = 0;
     for (const { leaves } of documents) {
@@ -139,15 +138,12 @@ export class RevisionQueue {
     return reads;
   }
 
-  /**
-   * A gateway may limit the number of results, so an omission only counts for a single revision.
-   *
-   * @param builtinCount - How many revisions PouchDB's replicator would request at once.
-   */
-  async #readRemote(revisions: RevisionRef[], builtinCount: number): Promise<RevisionRead[]> {
+  /** A gateway may limit the number of results, so an omission only counts for a single revision. */
+  async #readRemote(revisions: RevisionRef[]): Promise<RevisionRead[]> {
     const reads = await this.#readOnce(revisions);
     // If the app's own `bulkGet` omits a revision from a call of the usual size, that is on purpose.
-    const maxCredibleCount = isBuiltinMethod(this.#source.pouch, 'bulkGet') ? 1 : builtinCount;
+    const usualCount = this.#readsWholeBatches ? Infinity : BUILTIN_BATCH_SIZE;
+    const maxCredibleCount = isBuiltinMethod(this.#source.pouch, 'bulkGet') ? 1 : usualCount;
     if (revisions.length <= maxCredibleCount) return reads;
 
     const omitted = reads.filter(({ outcome }) => outcome.type === 'omitted');
@@ -155,8 +151,7 @@ export class RevisionQueue {
     const halfCount = Math.ceil(omitted.length / 2);
     while (omitted.length > 0) {
       const half = omitted.splice(0, halfCount).map(({ revision }) => revision);
-      for (const read of await this.#readRemote(half, builtinCount))
-        confirmed.set(read.revision, read);
+      for (const read of await this.#readRemote(half)) confirmed.set(read.revision, read);
     }
     return reads.map((read) => confirmed.get(read.revision) ?? read);
   }
