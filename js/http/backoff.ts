@@ -33,14 +33,6 @@ export function backoffOf(options: { back_off_function?: Backoff }, log: Log): B
   };
 }
 
-/**
- * Returns the delay in milliseconds between the tries of a transfer that keeps failing while the
- * server responds. It does not grow: PouchDB resets its backoff whenever it has read a change.
- */
-export function workDelayOf(backoff: Backoff): number {
-  return Math.max(backoff(0), MIN_WORK_DELAY_MS);
-}
-
 /** After the steps, this is PouchDB's `defaultBackOff`: one to two times the previous delay. */
 function defaultBackoff(previousMs: number): number {
   if (previousMs === 0) return FIRST_DELAY_MS * (0.5 + Math.random());

@@ -3,7 +3,7 @@
 //
 // A round tries the oldest document, which keeps the order if the server has recovered. If that
 // fails, it tries one other, so that a bad document cannot block the rest. All follow a success.
-import { type Backoff, MIN_WORK_DELAY_MS, workDelayOf } from '../http/backoff.js';
+import { type Backoff, MIN_WORK_DELAY_MS } from '../http/backoff.js';
 
 export class RetryRounds {
   readonly #backoff: Backoff;
@@ -64,8 +64,9 @@ export class RetryRounds {
     this.retryNow();
   }
 
+  /** The delay does not grow: PouchDB resets its backoff whenever it has read a change. */
   #endRound(): void {
     this.#nextSelection = 'oldest';
-    this.#dueAt = performance.now() + workDelayOf(this.#backoff);
+    this.#dueAt = performance.now() + Math.max(this.#backoff(0), MIN_WORK_DELAY_MS);
   }
 }
