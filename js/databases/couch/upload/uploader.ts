@@ -101,7 +101,7 @@ class Upload {
         else job.end(new OutdatedJobError());
       },
       onItemFailure: (leaves, error) => {
-        if (stubCopies.has(leaves[0])) discardCopies(job, stubCopies, leaves);
+        if (stubCopies.has(leaves[0])) this.#discardCopies(job, leaves);
         else tally.recordFailure(leaves, error);
       },
       stats,
@@ -126,7 +126,7 @@ class Upload {
       const acceptedDocs = docs.filter((doc) => !rejectedDocs.includes(doc));
       tally.recordUpload(acceptedDocs, [], failureCount);
       stats.recordRetry();
-      if (hasRejectedCopy) discardCopies(job, stubCopies, rejectedDocs);
+      if (hasRejectedCopy) this.#discardCopies(job, rejectedDocs);
       else for (const doc of rejectedDocs) this.#retriedDocs.add(doc);
     } else {
       tally.recordUpload(docs, rejections, failureCount);
@@ -148,16 +148,12 @@ class Upload {
     const endUpload = (error: unknown) => job.end(error);
     return compressor.send({ docs, jsonParts, signal, post, endUpload });
   }
-}
 
-/** Ends the job, so that the next one sends these documents with the data of their attachments. */
-function discardCopies(
-  job: UploadJob,
-  stubCopies: Map<Doc, Doc>,
-  rejectedDocs: readonly Doc[],
-): void {
-  for (const doc of rejectedDocs) removeCopies(stubCopies, doc._id);
-  job.end(new OutdatedJobError());
+  /** Ends the job, so that the next one sends these documents with the data of their attachments. */
+  #discardCopies(job: UploadJob, rejectedDocs: readonly Doc[]): void {
+    for (const doc of rejectedDocs) removeCopies(this.#options.stubCopies, doc._id);
+    job.end(new OutdatedJobError());
+  }
 }
 
 function selectRejected(docs: Doc[], rejections: BulkDocsResult[]): Doc[] {
