@@ -40,8 +40,8 @@ interface LackingAttachment {
 }
 
 export class DocumentDownload {
-  readonly id: string;
   readonly revisions: readonly RevisionRef[];
+  readonly #id: string;
   readonly #source: Server;
   /** What the latest response has said about each revision. */
   #reads: RevisionRead[] = [];
@@ -55,7 +55,7 @@ export class DocumentDownload {
   #deferredFiles: LackingFiles[] | undefined;
 
   constructor({ id, leaves }: DocLeaves, source: Server) {
-    this.id = id;
+    this.#id = id;
     this.revisions = leaves;
     this.#source = source;
     this.#recordError(UNREAD_ERROR);
@@ -146,7 +146,7 @@ export class DocumentDownload {
 
   /** Finds the attachments that need no download. Never rejects. */
   async lookUpIn(target: Database): Promise<void> {
-    const reusable = await findReusable(target, this.id, this.docs.flatMap(attachmentsOf));
+    const reusable = await findReusable(target, this.#id, this.docs.flatMap(attachmentsOf));
     for (const attachment of this.#lacking)
       attachment.readFromTarget = reusable.get(attachment.stub);
   }
@@ -164,7 +164,7 @@ export class DocumentDownload {
   /** Ends the download without a result if no attachment is needed, and returns whether it has. */
   skipUnless(isNeeded: NonNullable<DownloaderOptions['isNeeded']>): boolean {
     const digests = this.#lacking.map(({ stub }) => stub.digest);
-    if (isNeeded(this.id, digests)) return false;
+    if (isNeeded(this.#id, digests)) return false;
     this.#deferredFiles = [];
     return true;
   }

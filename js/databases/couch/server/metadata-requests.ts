@@ -51,7 +51,7 @@ export class MetadataRequests {
   async sendProbe(): Promise<Health> {
     const { baseUrl } = this.#options.endpoint;
     const url = this.#probeUrl ?? baseUrl;
-    const { status } = await this.get(url, { operation: 'Checking the server', isOptional: true });
+    const { status } = await this.#get(url, { operation: 'Checking the server', isOptional: true });
     if (status >= 500) return 'down';
     const isAbsentCheckpoint = status === 404 && url !== baseUrl;
     // A rate limit lets other requests pass.
@@ -60,7 +60,7 @@ export class MetadataRequests {
   }
 
   /** Sends one request, and returns the response whatever its status. */
-  get(url: string, settings: RequestSettings): Promise<HttpResponse> {
+  #get(url: string, settings: RequestSettings): Promise<HttpResponse> {
     const headers = createHeadersLike(this.#options.endpoint.headers, [
       ['accept', 'application/json'],
       ...adapterHeadersOf(this.#options.endpoint),
@@ -75,7 +75,7 @@ export class MetadataRequests {
     signal = this.#options.client.signal,
   ): Promise<HttpResponse> {
     const request = async () => {
-      const response = await this.get(url, settings);
+      const response = await this.#get(url, settings);
       if (response.status < 500 && !isThrottled(response)) return response;
       throw responseError(response, await readText(response), {
         operation: settings.operation,
