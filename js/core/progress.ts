@@ -189,7 +189,7 @@ export class ProgressMeter {
   }
 
   expectFiles({ revision: { id, rev }, history, files: added, isLarge }: LackingFiles): void {
-    // A deferred revision is read again for its transfer, and is still a file then.
+    // A deferred document is read again for its transfer, and is still a file then.
     if (!isLarge && this.#waitingIds.has(id)) return;
     // It now waits for a file of its own.
     this.#heldIds.delete(id);

@@ -80,7 +80,7 @@ export interface NextBatchCallbacks {
   /**
    * Is called before a live pipeline starts to wait for changes.
    *
-   * @param error - Set if a revision keeps failing, and is waiting for a retry.
+   * @param error - Set if a document keeps failing, and is waiting for a retry.
    */
   onIdle?: (error: unknown) => void;
   /**
@@ -104,7 +104,7 @@ export class Pipeline {
   #startSeq: number | undefined;
   /** Starts at the end of the feed, so that files do not compete with a backlog of notes. */
   #deferredTransfer: DeferredTransfer | undefined;
-  /** Whether the latest batch that was taken had deferred revisions. */
+  /** Whether the latest batch that was taken had deferred documents. */
   #wasDeferredLast = false;
 
   /** The batches that are prepared but not yet taken. */
@@ -201,7 +201,7 @@ export class Pipeline {
       if (next && (mayEnd || !next.page.isEnd)) return this.#dequeue(next);
       if (this.#failure) throw this.#failure.error;
 
-      // A revision that is only missing will probably appear soon, so that does not count as idle.
+      // A document that is only missing will probably appear soon, so that does not count as idle.
       const isIdle = retryDelayMs === undefined || waiting.firstError !== undefined;
       const hasWork = this.#hasWaitingEdits || waiting.hasDeferred;
       if (onIdle && isIdle && !hasWork && !hasReportedIdle) {

@@ -365,8 +365,7 @@ export class Attempt implements PushAttempt {
   }
 
   /**
-   * Records that every change up to `seq` is written, denied, deferred, queued for a retry, or
-   * postponed as an echo.
+   * Records that every change up to `seq` is written, denied, waiting, or postponed as an echo.
    *
    * @param changes - The changes that were processed since the last call.
    */

@@ -93,7 +93,7 @@ export type Effect =
   | { type: 'complete'; result: ReplicationResult }
   | { type: 'fail'; failure: Failure };
 
-/** `isCheckpointBlocked`: a revision is deferred or awaits a retry, so `last_seq` must not advance. */
+/** `isCheckpointBlocked`: a document is waiting, so `last_seq` must not advance. */
 export type TaskResult =
   | { type: 'page'; page: ChangesPage; isCheckpointBlocked: boolean }
   /** `missingCount`: the documents of which the target lacks a revision. */
@@ -112,7 +112,7 @@ export type Input = { attempt?: number } & (
   | Interruption
   | { type: 'start' }
   | { type: 'started'; since: Seq }
-  /** A live replication has nothing to do. `error` is set if a revision is waiting for a retry. */
+  /** A live replication has nothing to do. `error` is set if a document is waiting for a retry. */
   | { type: 'idle'; error?: unknown }
   /** A part of the current write has succeeded. `written` does not repeat its documents. */
   | { type: 'confirmed'; docs: Doc[] }
@@ -122,7 +122,7 @@ export type Input = { attempt?: number } & (
   | { type: 'failing'; error: unknown }
   /** Those requests have succeeded, or their transfer is under way again. */
   | { type: 'resumed' }
-  /** Deferred revisions are on their way. */
+  /** Deferred documents are on their way. */
   | { type: 'transferring' }
   | { type: 'eventsWithheld' }
   | { type: 'emitted' }
