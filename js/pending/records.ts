@@ -199,10 +199,7 @@ export function advanceWatermark(state: UploadRecords, scope: string, seq: numbe
  *
  * @param validWatermarks - The watermarks to keep.
  */
-export function clearRecords(
-  state: UploadRecords,
-  validWatermarks: Record<string, number> = {},
-): void {
+export function clearRecords(state: UploadRecords, validWatermarks: Record<string, number>): void {
   state.watermarks = validWatermarks;
   state.hashes = [];
   state.lastPulled = [];
