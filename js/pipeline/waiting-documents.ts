@@ -50,7 +50,7 @@ interface Entry {
   earlierLeaves: RevisionRef[];
   wait: Wait;
   wasTriedInAttempt: boolean;
-  /** The number of the batch since which the document waits. An edit does not change that. */
+  /** The number of the first batch whose row may not have arrived. An edit does not change that. */
   firstBatch: number;
   /** The number of the batch that has listed `change`, or {@link UNLISTED}. */
   lastBatch: number;
@@ -79,10 +79,10 @@ export class WaitingDocuments {
   readonly #entries = new Map<string, Entry>();
   /** The entries that the current batch settles, unless it adds them again. */
   readonly #idsInBatch = new Set<string>();
-  /** The failing entries of which the current batch retries an earlier row, unless it fails again. */
+  /** The entries of which the current batch transfers an earlier row, unless it adds them again. */
   readonly #outdatedIdsInBatch = new Set<string>();
-  /** The deferred documents that are on their way. */
-  readonly #idsInTransfer = new Set<string>();
+  /** The deferred documents that are on their way, each with the latest batch before it left. */
+  readonly #idsInTransfer = new Map<string, number>();
   /** How often the source has reported a document with these leaves as missing. */
   readonly #misses = new Map<string, { revs: string; count: number }>();
   /** Counts the batches of the feed. */
@@ -186,7 +186,7 @@ export class WaitingDocuments {
     for (const change of changes) {
       const entry = this.#entries.get(change.id);
       if (entry?.change === change) this.#idsInBatch.add(change.id);
-      else if (entry?.wait.reason === 'failed') this.#outdatedIdsInBatch.add(change.id);
+      else if (entry) this.#outdatedIdsInBatch.add(change.id);
     }
   }
 
@@ -206,8 +206,10 @@ export class WaitingDocuments {
   /** Removes the documents that the batch has settled. */
   finishBatch(): void {
     for (const entry of this.#list()) {
-      if (this.#idsInBatch.has(entry.change.id)) this.#settle(entry);
-      else if (this.#outdatedIdsInBatch.has(entry.change.id)) this.#endFailure(entry);
+      const { change, wait } = entry;
+      if (this.#idsInBatch.has(change.id)) this.#settle(entry);
+      else if (this.#outdatedIdsInBatch.has(change.id) && wait.reason === 'failed')
+        this.#endFailure(entry);
     }
     this.#idsInBatch.clear();
     this.#outdatedIdsInBatch.clear();
@@ -349,19 +351,26 @@ export class WaitingDocuments {
   }
 
   startTransfer(changes: Change[]): void {
-    for (const { id } of changes) this.#idsInTransfer.add(id);
+    for (const { id } of changes) this.#idsInTransfer.set(id, this.#batchNumber);
   }
 
   isInTransfer(id: string): boolean {
     return this.#idsInTransfer.has(id);
   }
 
-  /** A document that is deferred again moves to the end, so that its edits do not starve others. */
+  /**
+   * Call this before {@link finishBatch}. The edits that were made meanwhile must not starve other
+   * documents, so they only hold later deletions, and move to the end if they are deferred.
+   */
   finishTransfer(changes: Change[]): void {
     for (const { id } of changes) {
+      const sentBatch = this.#idsInTransfer.get(id);
       this.#idsInTransfer.delete(id);
       const entry = this.#entries.get(id);
-      if (entry?.wait.reason !== 'deferred') continue;
+      if (!entry || sentBatch === undefined) continue;
+      if (this.#outdatedIdsInBatch.has(id))
+        entry.firstBatch = Math.min(sentBatch + 1, entry.lastBatch);
+      if (entry.wait.reason !== 'deferred') continue;
       this.#entries.delete(id);
       this.#entries.set(id, entry);
     }

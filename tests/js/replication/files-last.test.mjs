@@ -503,6 +503,25 @@ test('a deletion does not wait for the file of a later batch', async (t) => {
   );
 });
 
+test('a deletion only waits for the earlier edits of a file that keeps changing', async (t) => {
+  const docs = [FILES[0], { _id: 'note' }];
+  // Without its ancestors, each edit has to be uploaded with the file.
+  const { couch, source, target, start, isTransfer } = await setup(t, 'push', docs, {
+    auto_compaction: true,
+  });
+  couch.faults.add({ when: isTransfer, times: Infinity, action: faults.delay(500) });
+  await waitForEvent(start(LIVE), 'paused');
+
+  for (let count = 0; count < 300 && (await has(target, 'note')); count++) {
+    await edit(source, 'file-a', { count });
+    if (count === 3) await source.remove(await source.get('note'));
+    await sleep(20);
+  }
+
+  assert.equal(await has(target, 'note'), false);
+  assert.ok((await target.get('file-a')).count >= 3);
+});
+
 test('does not upload a file that was made private while it waited', async (t) => {
   const { source, target, start, holdFiles } = await setup(t, 'push', FILES);
   const files = holdFiles();
