@@ -40,6 +40,7 @@ import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './batch-lim
 import type { TransferContext } from './context.js';
 import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
 import { type DiffHints, DiffShortcuts } from './diff-shortcuts.js';
+import { PushWindow } from './push-window.js';
 import type { Stages } from './stages.js';
 
 /** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */
@@ -100,6 +101,7 @@ export class Pipeline {
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
   readonly #failureRun = new FailureRun();
+  readonly #pushWindow = new PushWindow();
   /** The sequence of a local source before its feed was read. */
   #startSeq: number | undefined;
   /** Starts at the end of the feed, so that files do not compete with a backlog of notes. */
@@ -240,6 +242,7 @@ export class Pipeline {
       targetPageBytes: maxReadTargetOf(context.pluginOptions),
       hurriesFirstRows: !context.target.isRemote,
       startsSmall: context.target.isRemote && !isDiffOnly,
+      maxBacklogRows: () => this.#pushWindow.maxChanges,
       maxQueryRows: builtinReadSize(context.options.batch_size),
       filter: this.#filter,
       beforeLivePage: () => this.#letEditsAccumulate(),
@@ -312,7 +315,8 @@ export class Pipeline {
   #isQueueFull(isCaughtUp: boolean): boolean {
     const changeCount = this.#queue.reduce((sum, { page }) => sum + page.changes.length, 0);
     return (
-      changeCount >= maxQueuedChangesOf(this.#context.options) ||
+      changeCount >=
+        Math.min(maxQueuedChangesOf(this.#context.options), this.#pushWindow.maxChanges) ||
       (isCaughtUp && this.#queue.length >= MAX_QUEUED_LIVE_BATCHES)
     );
   }
@@ -373,6 +377,8 @@ export class Pipeline {
     const finished = createDeferred();
     const entry = { ids: new Set(changes.map(({ id }) => id)), finished: finished.promise };
     this.#unfinished.add(entry);
+    const isPush = context.target.isRemote && !context.source.isRemote;
+    if (isPush) void this.#pushWindow.measure(changes.length, diff, finished.promise);
     const onFinish = () => {
       this.#unfinished.delete(entry);
       finished.resolve();

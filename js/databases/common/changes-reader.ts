@@ -46,6 +46,8 @@ export interface FeedOptions extends FeedControls {
   hurriesFirstRows: boolean;
   /** The first page has PouchDB's size, so that its documents are written as early as PouchDB's. */
   startsSmall: boolean;
+  /** Limits the next page of a local backlog, unless the app has set `batch_size`. */
+  maxBacklogRows: () => number;
   /** From `createChangeFilter`. It runs right after the app's wrappers, and releases the bodies. */
   filter: (change: FeedRow) => boolean;
   /** Is called once the live feed of `db.changes()` has rows. Until it resolves, more can join them. */

@@ -110,9 +110,11 @@ export class PouchChangesReader implements ChangesReader {
 
   /** A server gets PouchDB's requests until it has shown that there is a backlog. */
   get #nextPageRows(): number {
-    const { source, startsSmall, batchSize = BUILTIN_BATCH_SIZE } = this.#options;
-    if (startsSmall && !this.#hasReadPage) return batchSize;
-    return source.isRemote && this.#returnedRows < batchSize ? batchSize : this.#pageRows;
+    const { source, startsSmall, batchSize, maxBacklogRows } = this.#options;
+    if (batchSize !== undefined) return batchSize;
+    if (startsSmall && !this.#hasReadPage) return BUILTIN_BATCH_SIZE;
+    if (source.isRemote && this.#returnedRows < BUILTIN_BATCH_SIZE) return BUILTIN_BATCH_SIZE;
+    return Math.min(this.#pageRows, maxBacklogRows());
   }
 
   /** This tab's next write may have a lower sequence than the checkpoint. */

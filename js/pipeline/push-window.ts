@@ -1,0 +1,44 @@
+// Limits how far the backlog of a push is read ahead. The checkpoint only moves between batches, so
+// an app that is closed loses the diffs of all unfinished ones. On a slow uplink, it could spend
+// each visit on repeating them.
+import { BUILTIN_BATCH_SIZE } from '../core/options.js';
+import type { DiffResult } from '../protocol/diff-result.js';
+
+/** Long enough that the round trips of a batch do not limit the next one on a mobile network. */
+const WINDOW_MS = 3_000;
+
+/** The diff's share of the bytes that the upload of a small document takes in total. */
+const DIFF_SHARE = 1 / 3;
+
+export class PushWindow {
+  #maxChanges = Infinity;
+  #unfinishedCount = 0;
+
+  /**
+   * The limit for a batch, and for the changes that wait behind it. It is a multiple of PouchDB's
+   * batch, so that no write of the app is divided where PouchDB would keep it together.
+   */
+  get maxChanges(): number {
+    return this.#maxChanges;
+  }
+
+  /** Measures a batch, together with the earlier ones that it has to wait for. */
+  async measure(
+    changeCount: number,
+    diff: Promise<DiffResult>,
+    finished: Promise<void>,
+  ): Promise<void> {
+    if (changeCount < BUILTIN_BATCH_SIZE) return;
+    this.#unfinishedCount += changeCount;
+    const measuredCount = this.#unfinishedCount;
+    const startedAt = performance.now();
+    await finished;
+    this.#unfinishedCount -= changeCount;
+    const changesPerMs = measuredCount / (performance.now() - startedAt);
+    // The next changes may all be missing, even if an interrupted call has uploaded these.
+    const missingShare = (await diff).missing.documentCount / changeCount;
+    const fittingCount = changesPerMs * WINDOW_MS * Math.max(missingShare, DIFF_SHARE);
+    const batchCount = Math.max(1, Math.floor(fittingCount / BUILTIN_BATCH_SIZE));
+    this.#maxChanges = batchCount * BUILTIN_BATCH_SIZE;
+  }
+}
