@@ -303,7 +303,7 @@ const timeline = fc
   .map((episodes) => episodes.flat());
 
 /**
- * @param {object} overrides Fields of `deployment`, `app`, `call` and `past`.
+ * @param {object} overrides Fields of `deployment`, `app`, `call` and `past`, and other `backlogs`.
  * @param {fc.Arbitrary<any>} episodes They replace the timeline.
  * @param {number} atMs
  */
@@ -375,43 +375,126 @@ const manyPhotosDuringFault = episode(
   ],
 );
 
+const photoOfLetter = {
+  type: 'attach',
+  writer: 0,
+  id: 'letter',
+  names: ['page.jpg'],
+  contentType: 'image/jpeg',
+  bytes: PHOTO_BYTES,
+};
+
 /** The user keeps typing in a note whose new photo waits behind others. */
 const typingBehindPhotos = fc.constant([
   { type: 'import', writer: 0, count: 6, textBytes: 10, photoBytes: PHOTO_BYTES },
-  {
-    type: 'attach',
-    writer: 0,
-    id: 'letter',
-    names: ['page.jpg'],
-    contentType: 'image/jpeg',
-    bytes: PHOTO_BYTES,
-  },
+  photoOfLetter,
   { type: 'autosave', writer: 0, id: 'letter', count: 60, intervalMs: 300 },
 ]);
 
+/** The user keeps typing in a note whose photo is sent with each edit, and deletes another note. */
+const deletionWhileTyping = fc.constant([
+  photoOfLetter,
+  { type: 'autosave', writer: 0, id: 'letter', count: 40, intervalMs: 1000 },
+  { type: 'edit', writer: 0, id: DELETED_ID, operation: 'delete', afterMs: 5000 },
+]);
+
+/** The app is closed every few seconds, while a backlog waits for a slow uplink. */
+const shortVisits = episode({ visitMs: fc.constantFrom(10_000, 7000) }, ({ visitMs }) => [
+  { type: 'import', writer: 0, count: 3000, textBytes: 10 },
+  ...[1, 2, 3, 4, 5, 6, 7, 8].flatMap((index) => [
+    { type: 'cancel', afterMs: index * visitMs },
+    { type: 'replicate', afterMs: index * visitMs },
+  ]),
+]);
+
+/** The user saves a note just after the first sync was interrupted. */
+const editAfterInterruption = episode(
+  {
+    interruption: weighted(
+      [1, reopening],
+      [1, fc.constant([{ type: 'outage', durationMs: 6000 }])],
+    ),
+  },
+  ({ interruption }) => [
+    { type: 'import', writer: 'server', count: 1200, textBytes: 200 },
+    ...interruption.map(({ afterMs = 0, ...step }) => ({ ...step, afterMs: afterMs + 3000 })),
+    { type: 'import', writer: 0, count: 1, textBytes: 200, afterMs: 14_000 },
+  ],
+);
+
+/** The app keeps creating documents, and deletes each a moment later. */
+const shortLivedDocuments = fc.constant(
+  [0, 1, 2, 3, 4].flatMap((index) => {
+    const step = { type: 'edit', writer: 0, id: `outbox-${index}` };
+    return [
+      { ...step, operation: 'update', afterMs: index * 1000 },
+      { ...step, operation: 'delete', afterMs: index * 1000 + 700 },
+    ];
+  }),
+);
+
+/** The plugin chooses the size of its batches, and no status has to count the backlog. */
+const DEFAULT_SYNC = { ...LIVE_SYNC, batches: undefined, observesStatus: undefined };
 const OBSERVED_SYNC = { ...LIVE_SYNC, observesStatus: true, isLiveWithoutRetry: undefined };
 
 /** Like {@link combination}. It is drawn last, so that adding to it leaves most seeds as they are. */
 const laterCombination = weighted(
-  [95, fc.constant(undefined)],
-  [1, combine({ call: OBSERVED_SYNC }, typingBeyondFault, 12_000)],
-  [1, combine({ call: { direction: 'sync', mode: 'once' } }, renamedWhilePending, -1)],
-  [1, combine({ call: { ...OBSERVED_SYNC, checkpoint: 'source' } }, pullDuringDiffFault, 12_000)],
-  [1, combine({ call: OBSERVED_SYNC }, manyPhotosDuringFault, -1)],
+  [182, fc.constant(undefined)],
+  [2, combine({ call: OBSERVED_SYNC }, typingBeyondFault, 12_000)],
+  [2, combine({ call: { direction: 'sync', mode: 'once' } }, renamedWhilePending, -1)],
+  [2, combine({ call: { ...OBSERVED_SYNC, checkpoint: 'source' } }, pullDuringDiffFault, 12_000)],
+  [2, combine({ call: OBSERVED_SYNC }, manyPhotosDuringFault, -1)],
   [
-    1,
+    2,
     combine(
       { call: LIVE_SYNC, app: { fastSync: { filesLast: true } } },
       typingBehindPhotos,
       12_000,
     ),
   ],
+  [
+    2,
+    combine(
+      {
+        call: LIVE_SYNC,
+        deployment: { roundTripMs: 150 },
+        app: { autoCompaction: true, fastSync: { filesLast: true } },
+      },
+      deletionWhileTyping,
+      12_000,
+    ),
+  ],
+  [
+    2,
+    combine(
+      {
+        call: DEFAULT_SYNC,
+        deployment: { roundTripMs: 150, bytesPerMs: 20 },
+        backlogs: [],
+      },
+      shortVisits,
+      -1,
+    ),
+  ],
+  [
+    2,
+    combine(
+      { call: LIVE_SYNC, deployment: { bytesPerMs: 200 }, past: { sync: undefined } },
+      editAfterInterruption,
+      -1,
+    ),
+  ],
+  [2, combine({ call: { direction: 'sync', mode: 'once' } }, shortLivedDocuments, -1)],
 );
 
 /** @param {any} generated */
 function applyCombination({ combination: earlier, laterCombination: later, ...generated }) {
-  const { timeline: steps, ...overrides } = later ?? earlier;
-  const combined = { ...generated, timeline: steps ?? generated.timeline };
+  const {
+    timeline: steps = generated.timeline,
+    backlogs = generated.backlogs,
+    ...overrides
+  } = later ?? earlier;
+  const combined = { ...generated, timeline: steps, backlogs };
   for (const [name, fields] of Object.entries(overrides))
     combined[name] = { ...generated[name], ...fields };
   return combined;
