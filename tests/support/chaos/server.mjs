@@ -431,11 +431,15 @@ export class Server {
    * @param {number} [step.minBytes] Requests with a smaller body are not affected.
    * @param {number} [step.every]
    * @param {number} step.durationMs
+   * @param {boolean} [step.includesUnfinished] A request also fails if it only begins in that time.
+   *   Otherwise, a long upload can get most of its body through before the fault ends.
    */
-  failRequests({ fault, endpoint = '', minBytes = 0, every = 1, durationMs }) {
+  failRequests({ fault, endpoint = '', minBytes = 0, every = 1, durationMs, includesUnfinished }) {
+    const endsAt = performance.now() + durationMs;
     let matchCount = 0;
     const { remove } = this.#couch.faults.add({
-      when: ({ path, bytesIn }) => {
+      when: ({ path, bytesIn, start }) => {
+        if (includesUnfinished && start >= endsAt) return false;
         if (!path.includes(endpoint) || bytesIn < minBytes) return false;
         matchCount += 1;
         return matchCount % every === 0;
@@ -443,7 +447,7 @@ export class Server {
       times: Infinity,
       action: REQUEST_FAULTS[fault],
     });
-    setTimeout(remove, durationMs);
+    if (!includesUnfinished) setTimeout(remove, durationMs);
   }
 
   /**

@@ -371,7 +371,13 @@ const manyPhotosDuringFault = episode(
   { fault: fc.constantFrom('internalError', 'badGateway', 'resetAfter') },
   (fields) => [
     { type: 'import', writer: 0, count: 6, textBytes: 10, photoBytes: PHOTO_BYTES },
-    { type: 'failRequests', endpoint: '_bulk_docs', durationMs: 90_000, ...fields },
+    {
+      type: 'failRequests',
+      endpoint: '_bulk_docs',
+      durationMs: 90_000,
+      includesUnfinished: true,
+      ...fields,
+    },
   ],
 );
 
