@@ -226,7 +226,15 @@ const offlineAutosave = fc.constant([
 const cancelDuringFailure = episode({ afterMs: fc.constantFrom(3000, 6000) }, ({ afterMs }) => [
   { type: 'holdRequests', endpoint: '_local', durationMs: 8000 },
   { type: 'import', writer: 'server', count: 1, textBytes: 10 },
-  { type: 'failRequests', fault: 'badGateway', endpoint: '_changes', durationMs: 8000 },
+  // This note ends the long poll. The first one is stored by then, and does not race with the error.
+  { type: 'import', writer: 'server', count: 1, textBytes: 10, afterMs: 2000 },
+  {
+    type: 'failRequests',
+    fault: 'badGateway',
+    endpoint: '_changes',
+    durationMs: 8000,
+    afterMs: 2000,
+  },
   { type: 'cancel', afterMs },
   { type: 'replicate', afterMs: 20_000 },
 ]);
