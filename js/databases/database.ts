@@ -99,6 +99,11 @@ export abstract class Database {
     return false;
   }
 
+  /** The shortest wait for a response so far, or 0 if that is not measured. */
+  get roundTripMs(): number {
+    return 0;
+  }
+
   /** The number of failed requests, during any of which the server may have been restored. */
   get failureCount(): number {
     return this.liveness?.failureCount ?? 0;

@@ -101,7 +101,7 @@ export class Pipeline {
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
   readonly #failureRun = new FailureRun();
-  readonly #pushWindow = new PushWindow();
+  readonly #pushWindow: PushWindow;
   /** The sequence of a local source before its feed was read. */
   #startSeq: number | undefined;
   /** Starts at the end of the feed, so that files do not compete with a backlog of notes. */
@@ -138,6 +138,7 @@ export class Pipeline {
     this.#signal = signal;
     this.#isLive = isLive(context.options);
     this.#processedSeq = options.since;
+    this.#pushWindow = new PushWindow(context.target);
     this.#downloader = context.source.createDownloader(withoutFeedShare(context), {
       isTargetEmpty: () => this.#shortcuts.isTargetEmpty,
       batchSize: context.options.batch_size,

@@ -2,17 +2,23 @@
 // an app that is closed loses the diffs of all unfinished ones. On a slow uplink, it could spend
 // each visit on repeating them.
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
+import type { Database } from '../databases/database.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 
-/** Long enough that the round trips of a batch do not limit the next one on a mobile network. */
+/** The time that a batch may spend on transferring data. It is a fraction of a short visit. */
 const WINDOW_MS = 3_000;
 
 /** The diff's share of the bytes that the upload of a small document takes in total. */
 const DIFF_SHARE = 1 / 3;
 
 export class PushWindow {
+  readonly #target: Database;
   #maxChanges = Infinity;
   #unfinishedCount = 0;
+
+  constructor(target: Database) {
+    this.#target = target;
+  }
 
   /**
    * The limit for a batch, and for the changes that wait behind it. It is a multiple of PouchDB's
@@ -34,10 +40,12 @@ export class PushWindow {
     const startedAt = performance.now();
     await finished;
     this.#unfinishedCount -= changeCount;
-    const changesPerMs = measuredCount / (performance.now() - startedAt);
+    const { missing } = await diff;
+    const latencyMs = (missing.isEmpty ? 1 : 2) * this.#target.roundTripMs;
+    const transferMs = Math.max(0, performance.now() - startedAt - latencyMs);
     // The next changes may all be missing, even if an interrupted call has uploaded these.
-    const missingShare = (await diff).missing.documentCount / changeCount;
-    const fittingCount = changesPerMs * WINDOW_MS * Math.max(missingShare, DIFF_SHARE);
+    const workShare = Math.max(missing.documentCount / changeCount, DIFF_SHARE);
+    const fittingCount = (measuredCount * workShare * WINDOW_MS) / transferMs;
     const batchCount = Math.max(1, Math.floor(fittingCount / BUILTIN_BATCH_SIZE));
     this.#maxChanges = batchCount * BUILTIN_BATCH_SIZE;
   }

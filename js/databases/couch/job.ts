@@ -105,7 +105,7 @@ export class Job<Item> {
     this.#work = workKind && { kind: workKind, hasFailedPart: () => this.#failedItems.size > 0 };
     const timing = {
       stallTimeoutMs: server.liveness.stallTimeoutMs,
-      roundTripMs: server.transport.roundTripMs ?? 0,
+      roundTripMs: server.roundTripMs,
     };
     this.#id = this.#engine.open({ ...settings, ...timing }, this.#createHost());
     const removeTrapListener = onTrap(({ message }) => this.end(new RestartRequiredError(message)));

@@ -39,6 +39,17 @@ async function uploadInVisits(t, PouchDB) {
   return { visitCount, sentBytes: exchanges.reduce((sum, { sentBytes }) => sum + sentBytes, 0) };
 }
 
+test('a distant server on a fast link gets batches of the full size', async (t) => {
+  const { couch, url } = await setupServer(t, { docs: [{ _id: 'other' }], roundTripMs: 600 });
+  const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(makeDocs(1_000));
+
+  await db.replicate.to(url);
+
+  const sizes = couch.findRequests(/_bulk_docs/).map(({ bodyJSON }) => bodyJSON.docs.length);
+  assert.deepEqual(sizes, [100, 900]);
+});
+
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   test(`needs no more visits than PouchDB (${variant})`, { timeout: 60_000 }, async (t) => {
     const expected = await uploadInVisits(t, builtin);

@@ -122,6 +122,10 @@ export abstract class Server extends Database {
     return usesBasicAuth(this.#options.endpoint.headers) || this.client.login.hasSentPassword;
   }
 
+  override get roundTripMs(): number {
+    return this.transport.roundTripMs ?? 0;
+  }
+
   override get whyUnusable(): string | undefined {
     this.#whyUnusable ??= hasTrapped() ? 'the engine trapped' : findBypassedCode(this.pouch);
     return this.#whyUnusable;
