@@ -78,6 +78,7 @@ async function edit(db, id, fields) {
  * @param {import('node:test').TestContext} t
  * @param {any} direction `push` or `pull`.
  * @param {object[]} docs The documents of the source.
+ * @param {{ PouchDB?: any, auto_compaction?: boolean }} [options]
  */
 async function setup(t, direction, docs, { PouchDB = withWasm, ...dbOptions } = {}) {
   const { couch, database, url } = await setupServer(t, { roundTripMs: 20 });
