@@ -109,6 +109,8 @@ export class InfoCache {
     const { pouch, endpoint, client, requests } = this.#options;
     // Otherwise, a 401 may only mean that a session has expired.
     const isRefusalFinal = usesBasicAuth(endpoint.headers) || client.login.isAccepted;
+    // Another call may create the database while a 404 is on its way.
+    const mayCreate = this.#mayCreate;
     const response = this.#skipsSetup
       ? await requests.getOptional(endpoint.baseUrl, OPERATION, OPTIONAL_RETRY_MS)
       : await requests.getWithRetries(endpoint.baseUrl, { operation: OPERATION });
@@ -121,7 +123,7 @@ export class InfoCache {
         code: 'fast_sync_bad_json',
       });
     }
-    if (status === 404 && this.#mayCreate) return this.#create();
+    if (status === 404 && mayCreate) return this.#create();
     const isRefused = status === 401 || (!response.ok && Boolean(getProperty(body, 'error')));
     if (isRefused) throw statusError(this.#context, body, { status });
     return this.#record(body);
