@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
+import { holdEachRequest, holdFirstRequest } from '../support/sleeping-hosts.mjs';
 import { assertSameDatabase, takeServerSnapshot } from '../support/snapshot.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
 import { openTab, waitUntil } from './support/harness.mjs';
@@ -14,25 +15,19 @@ const OPTIONS = { fastSync: { stallTimeout: 2_000 } };
 /** More than the two timeouts after which a request to a running server fails. */
 const START_DURATION_MS = 7_000;
 
+const HOSTS = {
+  'holds all requests': () => holdEachRequest(START_DURATION_MS),
+  'holds the first request, and rejects others': () =>
+    holdFirstRequest(START_DURATION_MS, faults.status(503).before),
+};
+
 inEachBrowser((browser) => {
-  for (const [kind, othersGet] of Object.entries({
-    'holds all requests': faults.delay(START_DURATION_MS),
-    'holds the first request, and rejects others': faults.status(503),
-  })) {
+  for (const [kind, createHook] of Object.entries(HOSTS)) {
     test(`${browser.name}: waits for a host that ${kind} while it starts`, async (t) => {
       const { couch, database, url } = await setupServer(t, { docs: 5 });
       const tab = await openTab(t, browser);
-      let state = 'asleep';
-      /** @type {import('../../tools/servers/fake-couchdb/faults.mjs').BeforeHook} */
-      const before = async (entry, signal) => {
-        if (state === 'starting') return othersGet.before(entry, signal);
-        state = 'starting';
-        await faults.delay(START_DURATION_MS).before(entry, signal);
-        state = signal.aborted ? 'asleep' : 'awake';
-        return undefined;
-      };
-      const action = { name: 'asleep', before };
-      couch.faults.add({ when: () => state !== 'awake', times: Infinity, action });
+      const action = { name: 'asleep', before: createHook() };
+      couch.faults.add({ when: {}, times: Infinity, action });
 
       const { error } = await tab.openAndReplicate('plugin', 'indexeddb', [], 'sync', url, OPTIONS);
 

@@ -9,6 +9,7 @@ import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
+import { holdEachRequest, holdFirstRequest } from '../../support/sleeping-hosts.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
@@ -19,21 +20,17 @@ const TEST_OPTIONS = { timeout: 60_000 };
 const START_DURATION_MS = 130_000;
 
 /**
- * Holds the first request while the server starts, and lets `reject` handle the others. If the
- * client aborts the first request, the start is abandoned.
+ * Lets the second request arrive before the first. Firefox does that in about one sync of thirty.
  *
- * @param {BeforeHook} reject
+ * @param {BeforeHook} host
  * @returns {BeforeHook}
  */
-function holdFirstRequest(reject) {
-  let state = 'asleep';
+function swapFirstRequests(host) {
+  let requestCount = 0;
   return async (entry, signal) => {
-    if (state === 'awake') return undefined;
-    if (state === 'starting') return reject(entry, signal);
-    state = 'starting';
-    await faults.delay(START_DURATION_MS).before(entry, signal);
-    state = signal.aborted ? 'asleep' : 'awake';
-    return undefined;
+    requestCount += 1;
+    if (requestCount === 1) await sleep(100);
+    return host(entry, signal);
   };
 }
 
@@ -44,11 +41,15 @@ const HOSTS = {
     return () => (started ??= sleep(START_DURATION_MS));
   },
   'holds each request for the whole time': () =>
-    holdFirstRequest(faults.delay(START_DURATION_MS).before),
+    holdFirstRequest(START_DURATION_MS, faults.delay(START_DURATION_MS).before),
   'holds the first request, and sends 503 for others': () =>
-    holdFirstRequest(faults.status(503).before),
+    holdFirstRequest(START_DURATION_MS, faults.status(503).before),
   'holds the first request, and closes other connections': () =>
-    holdFirstRequest(faults.resetBeforeHandling().before),
+    holdFirstRequest(START_DURATION_MS, faults.resetBeforeHandling().before),
+  'gets two requests in reverse order, and holds each': () =>
+    swapFirstRequests(holdEachRequest(START_DURATION_MS)),
+  'gets two requests in reverse order, and sends 503 for the later one': () =>
+    swapFirstRequests(holdFirstRequest(START_DURATION_MS, faults.status(503).before)),
 };
 
 const REMOTE_OPTIONS = {
