@@ -64,16 +64,6 @@ export class DatabaseDeletedError extends FastSyncError {
 }
 
 /**
- * The current attempt relies on something that is no longer true, so the replication has to start
- * again from its checkpoint. Apps only see this error's code if restarts keep failing.
- */
-export class RestartRequiredError extends FastSyncError {
-  constructor(message: string) {
-    super(message, { code: 'fast_sync_restarts' });
-  }
-}
-
-/**
  * A wrapper of `db.changes()` has not emitted all rows of its result, so it is unknown which ones
  * may be transferred. A replication continues with the built-in replicator, and `verify()` rejects.
  */

@@ -1,7 +1,7 @@
 // Holds the planner of each remote database. It lives as long as the app's PouchDB instance, so all
 // replications through that instance share what it has learned about the link.
 import type { Clock, Engine } from '../../pkg/engine.js';
-import { RestartRequiredError } from '../core/errors.js';
+import { RestartRequiredError } from '../core/restarts.js';
 import { startTimeout } from '../platform/timers.js';
 import { getLoadedEngine } from './load-engine.js';
 import { onTrap } from './trap-guard.js';
@@ -27,7 +27,7 @@ const clock: Clock = {
 /** @throws {RestartRequiredError} if the engine has trapped. */
 export function plannerOf(database: object): Engine {
   const engineClass = getLoadedEngine();
-  if (!engineClass) throw new RestartRequiredError('the engine has trapped');
+  if (!engineClass) throw new RestartRequiredError('routeUnusable', 'the engine has trapped');
   const planner = planners.get(database) ?? new engineClass(clock, Math.random() * 2 ** 31);
   planners.set(database, planner);
   return planner;

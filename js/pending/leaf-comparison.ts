@@ -157,16 +157,13 @@ class LeafComparison {
   }
 }
 
-async function transferMissing(batch: Batch, tracker: PushTracker | undefined): Promise<void> {
-  while (true) {
-    const { docs, hasMore } = await batch.fetch();
-    if (docs.length > 0) {
-      const { fatalError, results } = await batch.write(docs);
-      await tracker?.recordDenied(deniedRevisions(docs.map(revisionOf), results));
-      // Rejected documents are reported as still missing, and must not end the comparison.
-      const isRejection = isDenial(fatalError) || results.some((result) => result === fatalError);
-      if (!isRejection) throwIfSet(fatalError);
-    }
-    if (!hasMore) return;
-  }
+function transferMissing(batch: Batch, tracker: PushTracker | undefined): Promise<void> {
+  return batch.transfer(async (docs) => {
+    if (docs.length === 0) return;
+    const { fatalError, results } = await batch.write(docs);
+    await tracker?.recordDenied(deniedRevisions(docs.map(revisionOf), results));
+    // Rejected documents are reported as still missing, and must not end the comparison.
+    const isRejection = isDenial(fatalError) || results.some((result) => result === fatalError);
+    if (!isRejection) throwIfSet(fatalError);
+  });
 }

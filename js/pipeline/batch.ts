@@ -1,9 +1,14 @@
 // One page of changes on its way to the target. Its diff and its documents are requested in
-// advance, so `diff()` and `fetch()` usually return at once.
+// advance, so `diff()` and `transfer()` rarely have to wait for them.
 import { FastSyncError, isDenial, throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
-import type { Downloader, FetchJob, Undelivered } from '../databases/common/downloader.js';
+import type {
+  Downloader,
+  FetchJob,
+  FetchResult,
+  Undelivered,
+} from '../databases/common/downloader.js';
 import type { FailureRun } from '../databases/common/failure-run.js';
 import type { Database } from '../databases/database.js';
 import { isPermanent } from '../http/error-classes.js';
@@ -27,6 +32,7 @@ import { writesWholeBatches } from './batch-limits.js';
 import type { TransferContext } from './context.js';
 import { findDeletions } from './deletions.js';
 import type { Stages } from './stages.js';
+import { forEachPart } from './transfer.js';
 import type { WriteCallbacks, WriteResult } from './writer.js';
 
 export interface BatchParams {
@@ -83,13 +89,26 @@ export class Batch {
     return result;
   }
 
-  /** Returns the next of the missing documents. Call it again while `hasMore` is true. */
-  async fetch(): Promise<{ docs: Doc[]; hasMore: boolean }> {
+  /**
+   * Passes the missing documents to `store`, in one or more parts. A part may be empty, if all its
+   * documents have to wait.
+   */
+  async transfer(store: (docs: Doc[], part: { hasMore: boolean }) => Promise<void>): Promise<void> {
+    const { missing } = await this.#params.diff;
+    if (missing.isEmpty) return;
     await yieldToEventLoop();
     const job = await this.#params.fetchJob;
-    if (!job) return { docs: [], hasMore: false };
-    const waitForAll = writesWholeBatches(this.#params.context);
-    const { docs, undelivered } = await job.next(waitForAll);
+    if (!job) return;
+    const waitsForAll = writesWholeBatches(this.#params.context);
+    await forEachPart(job, { waitsForAll }, async (part) => {
+      const { hasMore } = job;
+      await store(this.#selectWritable(part, { hasMore }), { hasMore });
+      if (hasMore) await yieldToEventLoop();
+    });
+  }
+
+  /** Adds the documents that cannot be written now to the waiting ones, and returns the others. */
+  #selectWritable({ docs, undelivered }: FetchResult, { hasMore }: { hasMore: boolean }): Doc[] {
     // The documents may have been prefetched before the app has replaced a method.
     this.#params.context.source.assertUsable();
     const { waiting } = this.#params.stages;
@@ -99,13 +118,12 @@ export class Batch {
     for (const entries of groupBy(undelivered, ({ revision }) => revision.id).values())
       this.#handleUndelivered(entries);
     throwIfSet(fatalError);
-    const { hasMore } = job;
     const isUpload = this.#params.context.target.isRemote;
-    return { docs: isUpload ? this.#selectUploads(docs, { hasMore }) : docs, hasMore };
+    return isUpload ? this.#selectUploads(docs, { hasMore }) : docs;
   }
 
   /**
-   * Writes documents that {@link fetch} has returned. A failure is part of the result.
+   * Writes documents that {@link transfer} has passed on. A failure is part of the result.
    */
   async write(
     docs: Doc[],

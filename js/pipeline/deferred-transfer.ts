@@ -169,12 +169,17 @@ export class DeferredTransfer {
     const isUpload = context.target.isRemote;
     const upload = isUpload ? await this.#upload(changes, fetched) : undefined;
     // A local write waits for its batch, and until then the feed may bring a later state.
-    const next = async () => (isUpload ? fetched : this.#withoutOutdated(fetched));
+    const fetchJob = {
+      hasMore: true,
+      next: async () => {
+        fetchJob.hasMore = false;
+        return isUpload ? fetched : this.#withoutOutdated(fetched);
+      },
+    };
     const finish = () => {
       this.#waiting.finishTransfer(changes);
       this.#finished.notifyAll();
     };
-    const fetchJob = { hasMore: false, next };
     this.#ready = { changes, diff: selectDiff(diff, changes), fetchJob, upload, finish };
     onReady();
     await this.#finished.wait(signal);

@@ -9,8 +9,8 @@
 // Whatever its reason, a deletion in a push also waits for the documents of its own and of earlier
 // batches. An app may rename a file by saving a copy and deleting the original, and the server must
 // always have one of the two.
-import { RestartRequiredError } from '../core/errors.js';
 import type { LackingFiles } from '../core/progress.js';
+import { RestartRequiredError } from '../core/restarts.js';
 import { MAX_LISTING_DELAY_MS } from '../databases/common/changes-reader.js';
 import { type Backoff, MIN_WORK_DELAY_MS } from '../http/backoff.js';
 import { isDeletion, withLeaves } from '../protocol/revisions.js';
@@ -307,7 +307,7 @@ export class WaitingDocuments {
     const now = performance.now();
     const dueEntries = retries.filter((entry) => this.#dueAtOf(entry) <= now);
     if (dueEntries.some((entry) => this.#needsNewPass(entry)))
-      throw new RestartRequiredError('The feed is out of date');
+      throw new RestartRequiredError('feedOutdated');
     const nextDueAt = minOf(retries, (entry) => this.#dueAtOf(entry));
     return {
       changes: dueEntries.map(({ change }) => change),

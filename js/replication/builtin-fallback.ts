@@ -6,7 +6,8 @@
 import type { BuiltinReplication } from '../pouchdb-internals/members.js';
 import { withoutUndefined } from '../util/clone.js';
 import type { Direction } from './direction.js';
-import type { Counters, ReplicationResult } from './state-machine.js';
+import type { Counters } from './emitters.js';
+import type { ReplicationResult } from './events.js';
 
 /** The events of pouchdb-replication that have no counters. */
 const PLAIN_EVENTS = ['active', 'paused', 'denied', 'checkpoint'];

@@ -15,6 +15,7 @@ import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { ActiveTask } from '../status/active-task.js';
 import type { Outcome, StatusReporter } from '../status/status-tracker.js';
+import { BuiltinLimits } from './builtin-limits.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
 import { FeedGuard } from './checkpoints/feed-guard.js';
 import { OwnCheckpoint } from './checkpoints/own-checkpoint.js';
@@ -81,8 +82,8 @@ export class Direction {
   /** `undefined` unless the replication has a filter. */
   readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
+  readonly builtinLimits: BuiltinLimits;
   #parts: DatabaseParts;
-  #hasBuiltinLimits = false;
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
@@ -102,6 +103,7 @@ export class Direction {
     this.#parts = this.#createParts(context);
     this.ownCheckpoint = options.filter ? new OwnCheckpoint() : undefined;
     this.activeTask = new ActiveTask(source, isLive(options));
+    this.builtinLimits = new BuiltinLimits(() => this.context);
     this.#unsavedSince = options.since;
   }
 
@@ -121,13 +123,13 @@ export class Direction {
   chooseDatabases(): void {
     const [source, target] = this.hooks.chooseDatabases();
     const hasChanged = source !== this.context.source || target !== this.context.target;
-    const context = { ...this.context, source, target, hasBuiltinLimits: this.#hasBuiltinLimits };
+    const context = {
+      ...this.context,
+      source,
+      target,
+      hasBuiltinLimits: this.builtinLimits.isActive,
+    };
     this.#parts = hasChanged ? this.#createParts(context) : { ...this.#parts, context };
-  }
-
-  /** Makes all further attempts send no larger or more parallel requests than PouchDB. */
-  useBuiltinLimits(): void {
-    this.#hasBuiltinLimits = true;
   }
 
   #createParts(context: TransferContext): DatabaseParts {

@@ -2,8 +2,8 @@
 //
 // The server may have lost any of them since the pull. So each one is looked up before the local
 // checkpoint passes it. If one is lost, the push restarts, and compares everything in order.
-import { RestartRequiredError } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
+import { RestartRequiredError } from '../core/restarts.js';
 import { findUnlisted } from '../databases/checks/listed-revisions.js';
 import {
   confirmLoss,
@@ -134,8 +134,7 @@ export class Echoes {
     const loss = await confirmLoss(target, missing, { isSuspected: true });
     if (loss === 'purgedOrLost' && (await this.#werePurged(missing))) return;
     if (loss !== 'none') throw new RollbackError(target, { isConfirmed: loss === 'lost' });
-    if (missing.length > MAX_CONFIRMING_READS)
-      throw new RestartRequiredError('A replica lacks pulled revisions');
+    if (missing.length > MAX_CONFIRMING_READS) throw new RestartRequiredError('replicaBehind');
   }
 
   /**

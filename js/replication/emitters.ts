@@ -9,10 +9,19 @@ import type {
   EventEmitterClass,
   PouchInstance,
 } from '../pouchdb-internals/members.js';
+import type { BulkDocsResult, Seq } from '../protocol/types.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { callListener, type Listener } from '../util/listeners.js';
-import { createCounters } from './state-machine.js';
 import type { DirectionName } from './tabs/catch-up-lock.js';
+
+/** The counters of PouchDB's replication results. They start again after a failure. */
+export interface Counters {
+  docs_read: number;
+  docs_written: number;
+  doc_write_failures: number;
+  errors: BulkDocsResult[];
+  last_seq: Seq;
+}
 
 type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;
 
@@ -251,6 +260,10 @@ function toCancelledResult(error: unknown): object {
     ok: true,
     status: 'cancelled',
   };
+}
+
+export function createCounters(): Counters {
+  return { docs_read: 0, docs_written: 0, doc_write_failures: 0, errors: [], last_seq: 0 };
 }
 
 /** The result of a replication that was cancelled before it started. */

@@ -2,6 +2,7 @@
 // databases, the knowledge about the server, and the status.
 import { Log } from '../core/log.js';
 import { stallTimeoutOf } from '../core/options.js';
+import type { RestartReason } from '../core/restarts.js';
 import type { StatsCollector } from '../core/stats.js';
 import type { Database } from '../databases/database.js';
 import { isLocal, openDatabase, usableDatabaseOf } from '../databases/open.js';
@@ -198,13 +199,13 @@ class ReplicationGroup {
       this.#usableDatabases = [usableDatabaseOf(first), usableDatabaseOf(second)];
       const remote = this.#usableDatabases.find(({ isRemote }) => isRemote);
       if (this.#remoteState && remote) this.#remoteState.remote = remote;
-      this.#restartOthers(direction, 'the route has changed');
+      this.#restartOthers(direction, 'routeChanged');
     }
     const [first, second] = this.#usableDatabases;
     return direction.source === first.pouch ? [first, second] : [second, first];
   }
 
-  #restartOthers(reporter: DirectionParams, reason: string): void {
+  #restartOthers(reporter: DirectionParams, reason: RestartReason): void {
     for (const direction of this.#runningDirections) {
       if (direction !== reporter) this.#replicators.get(direction)?.restart(reason);
     }
@@ -270,7 +271,7 @@ class ReplicationGroup {
   /** If one direction finds that the server was restored, the other one is affected too. */
   async #onRemoteBehind(reporter: DirectionParams): Promise<void> {
     if (!this.#remoteState) return;
-    this.#restartOthers(reporter, 'the server may have been restored');
+    this.#restartOthers(reporter, 'restoreFoundByOtherDirection');
     await this.#remoteState.checkForRestore(this.#push?.options ?? {}, { isSuspected: true });
   }
 

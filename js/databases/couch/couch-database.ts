@@ -1,7 +1,7 @@
 // A server on the planned route. The plugin sends the requests itself, in place of the methods of
 // PouchDB's HTTP adapter. This class adds the transfers of the folders next to it to the connection.
-import { RestartRequiredError } from '../../core/errors.js';
 import type { LackingFiles } from '../../core/progress.js';
+import { RestartRequiredError } from '../../core/restarts.js';
 import type { StatsCollector } from '../../core/stats.js';
 import { globals, isNodeBuild } from '../../platform/environment.js';
 import { isWrapped } from '../../pouchdb-internals/wrappers.js';
@@ -45,7 +45,8 @@ export class CouchDatabase extends Server {
       next: async () => {
         const page = await reader.next();
         throwIfAborted(options.signal);
-        if (this.hasCustomFeed) throw new RestartRequiredError('the method changes was replaced');
+        if (this.hasCustomFeed)
+          throw new RestartRequiredError('routeUnusable', 'the method changes was replaced');
         return { ...page, changes: page.changes.filter(options.filter) };
       },
       pollNow: (isNewNetwork) => reader.pollNow(isNewNetwork),

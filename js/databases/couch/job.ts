@@ -13,13 +13,9 @@ import type {
   ReadSettings,
   RequestPlan,
 } from '../../../pkg/engine.js';
-import {
-  hasPluginCode,
-  InvalidPartError,
-  isWrongPassword,
-  RestartRequiredError,
-} from '../../core/errors.js';
+import { hasPluginCode, InvalidPartError, isWrongPassword } from '../../core/errors.js';
 import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.js';
+import { RestartRequiredError } from '../../core/restarts.js';
 import type { StatsCollector } from '../../core/stats.js';
 import { plannerOf } from '../../engine/planners.js';
 import { onTrap } from '../../engine/trap-guard.js';
@@ -108,7 +104,9 @@ export class Job<Item> {
       roundTripMs: server.roundTripMs,
     };
     this.#id = this.#engine.open({ ...settings, ...timing }, this.#createHost());
-    const removeTrapListener = onTrap(({ message }) => this.end(new RestartRequiredError(message)));
+    const removeTrapListener = onTrap(({ message }) =>
+      this.end(new RestartRequiredError('routeUnusable', message)),
+    );
     onAbort(this.#controller.signal, () => {
       removeTrapListener();
       if (this.#work && signal.aborted) server.liveness.clock.abort(this.#work);

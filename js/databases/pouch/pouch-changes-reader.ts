@@ -1,6 +1,7 @@
 // Reads a changes feed with `db.changes()`. This is the plain route.
-import { badShapeError, RestartRequiredError } from '../../core/errors.js';
+import { badShapeError } from '../../core/errors.js';
 import { BUILTIN_BATCH_SIZE, isLargeBatchSize } from '../../core/options.js';
+import { RestartRequiredError } from '../../core/restarts.js';
 import { markAsNetworkError } from '../../http/error-classes.js';
 import { startInterval } from '../../platform/timers.js';
 import {
@@ -254,7 +255,7 @@ export class PouchChangesReader implements ChangesReader {
     this.#tabSeq = currentSeq;
     // PouchDB has reopened the database with another tab's counter, or the database is a new one.
     if (currentSeq < previousSeq)
-      throw new RestartRequiredError('The local sequence counter went back');
+      throw new RestartRequiredError('sequencesUnstable', 'the local counter went back');
     if (currentSeq < feedSeq) await repairSeqCounter(source.pouch);
     if (currentSeq === previousSeq || previousSeq >= feedSeq) return;
 

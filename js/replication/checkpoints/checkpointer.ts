@@ -1,8 +1,9 @@
 // Writes the position of one attempt to both databases, in the background. The position at which a
 // replication resumes may lag behind the documents, but is never ahead of them. Each write also
 // checks that the database was not restored.
-import { inspectError, RestartRequiredError } from '../../core/errors.js';
+import { inspectError } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
+import { RestartRequiredError } from '../../core/restarts.js';
 import type { Sample } from '../../databases/common/write-tally.js';
 import type { Database } from '../../databases/database.js';
 import { isLocal, isPlainRemote } from '../../databases/open.js';
@@ -239,9 +240,7 @@ export class Checkpointer {
     await this.flush();
     this.#isOverwriting = false;
     if (this.#isPositionSaved) return;
-    throw new RestartRequiredError(
-      'The checkpoint for `since` could not be written because of repeated conflicts',
-    );
+    throw new RestartRequiredError('sinceNotStored', 'there were repeated conflicts');
   }
 
   /** Call this at the end of the feed. From then on, skipped changes get a prompt checkpoint. */
@@ -536,7 +535,7 @@ export class Checkpointer {
     await restoreDetector.checkDocument(store, stored, signal);
     // The app's `since` must not make later replications skip changes if this one never started.
     if (this.#isOverwriting && signal.aborted) {
-      throw new RestartRequiredError('The replication ended before `since` was stored');
+      throw new RestartRequiredError('sinceNotStored', 'the replication has ended');
     }
     feedGuard.check();
   }

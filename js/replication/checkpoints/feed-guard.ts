@@ -7,17 +7,11 @@
 //
 // A position is confirmed, and no longer affected by failures, once the source has stored a
 // checkpoint after reaching it. Any backup then has that position, or lacks that checkpoint.
-import { RestartRequiredError } from '../../core/errors.js';
+import { RestartRequiredError } from '../../core/restarts.js';
 import type { Database } from '../../databases/database.js';
 import { formatSeq } from '../../protocol/sequences.js';
 import type { Seq } from '../../protocol/types.js';
 import { onAbort } from '../../util/async.js';
-
-export class UnconfirmedFeedError extends RestartRequiredError {
-  constructor() {
-    super('A request has failed since the feed was read, so the source may have been restored');
-  }
-}
 
 export interface FeedGuardOptions {
   source: Database;
@@ -88,10 +82,10 @@ export class FeedGuard {
   /**
    * Call this before each try to write a checkpoint.
    *
-   * @throws {UnconfirmedFeedError} if it must not be written.
+   * @throws {RestartRequiredError} if it must not be written.
    */
   check(): void {
-    if (this.isInDoubt) throw new UnconfirmedFeedError();
+    if (this.isInDoubt) throw new RestartRequiredError('feedInDoubt');
   }
 
   /** Returns a function to call if the source stores the checkpoint that is about to be sent. */

@@ -9,7 +9,7 @@
 // - for revisions that a diff has found, because PouchDB writes a checkpoint after each diff.
 //
 // For such a backup of the source, see feed-guard.ts. For pulled revisions, see echoes.ts.
-import { RestartRequiredError } from '../../core/errors.js';
+import { RestartRequiredError } from '../../core/restarts.js';
 import { findLoss, type Loss, type LossOptions } from '../../databases/checks/lost-revisions.js';
 import type { Sample } from '../../databases/common/write-tally.js';
 import type { Database } from '../../databases/database.js';
@@ -41,8 +41,7 @@ export class RollbackError extends RestartRequiredError {
   readonly isConfirmed: boolean;
 
   constructor(database: Database, { isConfirmed }: { isConfirmed: boolean }) {
-    const url = canonicalUrl(database.pouch);
-    super(`${url} seems to have lost earlier writes. Was it restored, or is a replica stale?`);
+    super('restored', canonicalUrl(database.pouch));
     this.database = database;
     this.isConfirmed = isConfirmed;
   }
@@ -76,8 +75,7 @@ export class RestoreDetector {
     if (!store.isBehind(stored)) return;
     const isCredible = this.#countFailure(store.database);
     if (!isCredible) return this.#checkRecent(store, signal);
-    if (store.wasOverwritten(stored))
-      throw new RestartRequiredError('Another replication overwrote the checkpoint');
+    if (store.wasOverwritten(stored)) throw new RestartRequiredError('checkpointOverwritten');
     throw new RollbackError(store.database, { isConfirmed: false });
   }
 

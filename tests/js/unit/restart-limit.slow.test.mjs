@@ -1,9 +1,9 @@
 // Tests the limit on consecutive restarts. The plugin is loaded from its source files, because the
 // package does not export the error that causes a restart.
 
+import { RestartRequiredError } from '../../../js/core/restarts.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RestartRequiredError } from '../../../js/core/errors.js';
 import fastSync from '../../../js/index.js';
 import { createLocalDb, loadFreshPouchDB } from '../../support/pouchdb.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
@@ -19,7 +19,7 @@ test('fails instead of restarting indefinitely', { timeout: 30_000 }, async (t) 
   let attemptCount = 0;
   remote.revsDiff = async () => {
     attemptCount += 1;
-    throw new RestartRequiredError('simulated reason');
+    throw new RestartRequiredError('feedOutdated', 'simulated reason');
   };
 
   await assert.rejects(db.replicate.to(remote).then(), {

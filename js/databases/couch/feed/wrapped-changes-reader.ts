@@ -1,7 +1,7 @@
 // Runs the plugin's own reader of a server's feed below the wrappers of `db.changes`, such as those
 // of transform-pouch. That keeps its retries and timeouts. If a wrapper asks for other changes than
 // that reader delivers, the feed has to be read with `db.changes()` instead.
-import { RestartRequiredError } from '../../../core/errors.js';
+import { RestartRequiredError } from '../../../core/restarts.js';
 import {
   type ChangesFeed,
   type ChangesQuery,
@@ -45,7 +45,7 @@ export class WrappedChangesReader implements ChangesReader {
     if (!reading) {
       feed.cancel?.();
       source.capabilities.disable('ownFeed', Infinity);
-      throw new RestartRequiredError('a wrapper changes the options of the feed');
+      throw new RestartRequiredError('routeUnusable', 'a wrapper changes the options of the feed');
     }
 
     const changes: FeedRow[] = [];

@@ -1,6 +1,7 @@
 // The connection to one database on a server, and what is known about both. The feed, downloads and
 // uploads of couch-database.ts send their requests through it.
-import { hasStatus, RestartRequiredError } from '../../../core/errors.js';
+import { hasStatus } from '../../../core/errors.js';
+import { RestartRequiredError } from '../../../core/restarts.js';
 import type { StatsCollector } from '../../../core/stats.js';
 import { hasTrapped } from '../../../engine/trap-guard.js';
 import { parseJsonResponse, readText } from '../../../http/body.js';
@@ -134,7 +135,7 @@ export abstract class Server extends Database {
   /** Call this before each request too. */
   override assertUsable(): void {
     const reason = this.whyUnusable;
-    if (reason) throw new RestartRequiredError(reason);
+    if (reason) throw new RestartRequiredError('routeUnusable', reason);
   }
 
   /** Whether a small request without documents gets a 4xx status, as after a token has expired. */

@@ -3,8 +3,9 @@
 //
 // Attachments that the server has are sent as stubs. If that fails, the document is sent as PouchDB
 // would send it, before any later one.
-import { isDenial, RestartRequiredError } from '../../../core/errors.js';
+import { isDenial } from '../../../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
+import { RestartRequiredError } from '../../../core/restarts.js';
 import { isPermanent } from '../../../http/error-classes.js';
 import { retryAfterOf } from '../../../http/retry-after.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';

@@ -6,7 +6,8 @@
 // wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
-import { hasStatus, isLockout, RestartRequiredError } from '../core/errors.js';
+import { hasStatus, isLockout } from '../core/errors.js';
+import { RestartRequiredError } from '../core/restarts.js';
 import type { Interruption } from '../databases/common/changes-reader.js';
 import { FeedLogin } from '../databases/common/feed-login.js';
 import type { Server } from '../databases/couch/server/server.js';
@@ -22,18 +23,21 @@ import { startTimeout } from '../platform/timers.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
+import { formatSeq } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import type { First } from '../public-types.js';
 import { awaitLater, createChildController, resolveWithin, throwIfAborted } from '../util/async.js';
-import { Attempt, type AttemptCallbacks } from './attempt.js';
+import type { Attempt } from './attempt.js';
 import {
   Checkpointer,
   type StartingPoint,
   waitForFinalCheckpoint,
 } from './checkpoints/checkpointer.js';
-import { type FeedGuard, UnconfirmedFeedError } from './checkpoints/feed-guard.js';
+import type { FeedGuard } from './checkpoints/feed-guard.js';
 import type { Direction } from './direction.js';
 import { Echoes } from './echoes.js';
+import type { ReplicationEvents } from './events.js';
+import type { LoopParts } from './loop.js';
 import {
   createPullRecorder,
   hasPullCheckpoint,
@@ -47,14 +51,10 @@ import type { CatchUpWait } from './tabs/catch-up-lock.js';
 /** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
 const MAX_GUESS_WAIT_MS = 300;
 
-export interface StartupOptions extends AttemptCallbacks {
+export interface StartupOptions {
   direction: Direction;
-  /** An earlier attempt of this replication has failed or was restarted. */
-  isRetry: boolean;
-  /** Is called if work in the background fails. */
-  onError: (error: unknown) => void;
-  /** Aborts when the attempt ends. */
-  signal: AbortSignal;
+  attempt: Attempt;
+  events: ReplicationEvents;
 }
 
 /** Where a pipeline starts, and what is known about the target. */
@@ -86,8 +86,9 @@ interface RunningPipeline {
   login: FeedLogin | undefined;
 }
 
-export class AttemptStartup {
-  readonly #options: StartupOptions;
+export class Startup {
+  readonly #attempt: Attempt;
+  readonly #events: ReplicationEvents;
   readonly #direction: Direction;
   readonly #feedGuard: FeedGuard;
   /** The pipeline that was started from a guess. */
@@ -104,9 +105,10 @@ export class AttemptStartup {
   #pullMemory: PullMemory | undefined;
 
   constructor(options: StartupOptions) {
-    this.#options = options;
+    this.#attempt = options.attempt;
+    this.#events = options.events;
     this.#direction = options.direction;
-    this.#feedGuard = options.direction.createFeedGuard(options.signal);
+    this.#feedGuard = options.direction.createFeedGuard(options.attempt.signal);
   }
 
   /** Whether the attempt has got as far as a write that PouchDB only sends after `active`. */
@@ -115,14 +117,14 @@ export class AttemptStartup {
   }
 
   /** @throws if a database fails, or the signal aborts. */
-  async run(): Promise<Attempt> {
+  async run(): Promise<LoopParts> {
     const { hooks, remoteState } = this.#direction;
     await hooks.waitForTurn();
-    if (this.#options.isRetry) remoteState?.reset();
+    if (this.#attempt.isRetry) remoteState?.reset();
     const guessing = awaitLater(this.#prepareLocally());
     await this.#logIn(guessing);
     const guess = await guessing;
-    throwIfAborted(this.#options.signal);
+    throwIfAborted(this.#attempt.signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
     const finding = this.#findStart(replicationId, actualId);
@@ -141,7 +143,7 @@ export class AttemptStartup {
     if (guess?.knownServer && !confirmed?.start.hasRunBefore) await this.#ensureDatabasesExist();
     if (!wasServerBehind) await this.#checkUploadRecords(startingPoint);
 
-    throwIfAborted(this.#options.signal);
+    throwIfAborted(this.#attempt.signal);
     const { since, sharesSession: hasRunBefore } = startingPoint;
     const resumeSeq = this.#direction.stages.waiting.resume(checkpointer.fingerprint);
     this.#isWritingEarlyCheckpoint = this.#feedGuard.needsEarlyCheckpoint;
@@ -168,7 +170,7 @@ export class AttemptStartup {
   /** Gets the lock and opens the local database, which can take as long as a round trip. */
   async #prepareLocally(): Promise<Guess | undefined> {
     const { catchUpLock, name } = this.#direction;
-    if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#options.signal);
+    if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#attempt.signal);
     const [guess] = await Promise.all([this.#guessStart(), this.#takePullMemory()]);
     return guess;
   }
@@ -187,9 +189,9 @@ export class AttemptStartup {
     // A push of a few IDs leaves the memory to the regular one.
     if (!remoteState || !isPush || context.options.doc_ids) return;
     const pairKey = await pairKeyOf(remoteState);
-    throwIfAborted(this.#options.signal);
+    throwIfAborted(this.#attempt.signal);
     const memory = takeMemory(pairKey);
-    if (this.#postponesEchoes && !this.#options.isRetry) this.#pullMemory = memory;
+    if (this.#postponesEchoes && !this.#attempt.isRetry) this.#pullMemory = memory;
   }
 
   /** Returns false if the memory was discarded. Never rejects. */
@@ -221,7 +223,7 @@ export class AttemptStartup {
   /** A guess is only possible if both checkpoints are used, and nothing overrides them. */
   get #mayGuess(): boolean {
     const { context, hasUnsavedSince } = this.#direction;
-    if (this.#options.isRetry || this.#catchUpWait) return false;
+    if (this.#attempt.isRetry || this.#catchUpWait) return false;
     return !hasUnsavedSince && (context.options.checkpoint ?? true) === true;
   }
 
@@ -279,7 +281,7 @@ export class AttemptStartup {
   #startSpeculatively(guess: Guess | undefined): void {
     if (!guess || this.#speculative) return;
     const { source } = this.#direction.context;
-    throwIfAborted(this.#options.signal);
+    throwIfAborted(this.#attempt.signal);
     this.#speculative = this.#startPipeline(guess);
     if (guess.knownServer?.isCouch) source.prepareReads();
   }
@@ -329,7 +331,7 @@ export class AttemptStartup {
 
   /** Sends one request to each server that needs a password. They may share an account, so they take turns. */
   async #logIn(guessing: Promise<Guess | undefined>): Promise<void> {
-    const { isRetry, signal } = this.#options;
+    const { isRetry, signal } = this.#attempt;
     const { source, target } = this.#direction.context;
     for (const database of [target, source]) {
       const server = serverOf(database);
@@ -354,12 +356,12 @@ export class AttemptStartup {
     if (!this.#mayGuess || isFiltered || pendingFirst) return undefined;
     return isPush
       ? this.#guessFirstPush()
-      : resolveWithin(guessing, MAX_GUESS_WAIT_MS, this.#options.signal);
+      : resolveWithin(guessing, MAX_GUESS_WAIT_MS, this.#attempt.signal);
   }
 
   /** Starts the speculative pipeline. If its first request fails, PouchDB's login follows. */
   async #logInWithFeed(source: Server, start: Guess): Promise<void> {
-    const { signal } = this.#options;
+    const { signal } = this.#attempt;
     const login = new FeedLogin(signal);
     const running = this.#startPipeline(start, login);
     // If the feed is stuck, the push should get the next turn in the lockout guard, after the timeout.
@@ -412,7 +414,7 @@ export class AttemptStartup {
   }
 
   #createCheckpointer(replicationId: string): Checkpointer {
-    const { signal } = this.#options;
+    const { signal } = this.#attempt;
     const { context, restoreDetector, ownCheckpoint } = this.#direction;
     const { source, target, options, log } = context;
     throwIfAborted(signal);
@@ -436,16 +438,17 @@ export class AttemptStartup {
 
   #onCheckpointError(error: unknown): void {
     // The documents that are on their way are valid either way, and would be downloaded again.
-    if (error instanceof UnconfirmedFeedError && this.#running)
-      this.#running.pipeline.stopReading(error);
-    else this.#options.onError(error);
+    const isInDoubt =
+      error instanceof RestartRequiredError && error.restartReason === 'feedInDoubt';
+    if (isInDoubt && this.#running) this.#running.pipeline.stopReading(error);
+    else void this.#attempt.fail(error);
   }
 
   /** See {@link FeedGuard.needsEarlyCheckpoint}. */
   async #writeEarlyCheckpoint(checkpointer: Checkpointer): Promise<void> {
     checkpointer.touch();
     await checkpointer.flush();
-    throwIfAborted(this.#options.signal);
+    throwIfAborted(this.#attempt.signal);
     this.#feedGuard.confirmBacklog();
   }
 
@@ -463,7 +466,7 @@ export class AttemptStartup {
     this.#direction.hooks.letOtherDirectionStart();
     if ((await actualId) !== replicationId) {
       this.#direction.ownCheckpoint?.forget();
-      throw new RestartRequiredError('The server at this URL has been replaced');
+      throw new RestartRequiredError('serverReplaced');
     }
     return { checkpointer, startingPoint };
   }
@@ -519,7 +522,7 @@ export class AttemptStartup {
       // The plain route ignores the option, but the app may be waiting for the event.
       this.#direction.emitFirst([]);
     }
-    const controller = createChildController(this.#options.signal);
+    const controller = createChildController(this.#attempt.signal);
     const echoes = this.#createEchoes(controller.signal);
     this.#feedGuard.startAt(since);
     const pipeline = new Pipeline({
@@ -529,14 +532,16 @@ export class AttemptStartup {
       hints: {
         isTargetEmpty,
         hasRunBefore,
-        isRetry: this.#options.isRetry,
+        isRetry: this.#attempt.isRetry,
         uploads: push,
         echoes,
         priorityRevisions: this.#priorityRevisions,
       },
       defersFiles: context.pluginOptions.filesLast,
       prepareQuorumCheck: () => push?.prepareQuorumCheck(),
-      onDocumentFailed: this.#options.onDocumentFailed,
+      onDocumentFailed: (error) => {
+        if (!this.#attempt.signal.aborted) this.#events.reportDocumentFailure(error);
+      },
       feed: {
         deferral: isPush ? this.#direction.feedDeferral : undefined,
         onPosition: (seq) => this.#feedGuard.recordPosition(seq),
@@ -555,7 +560,7 @@ export class AttemptStartup {
     // Without checkpoints nothing reveals a restore, so the feed is read again, as by PouchDB.
     const hasNoCheckpoints = this.#direction.context.options.checkpoint === false;
     if (hasNoCheckpoints && wasOutage) {
-      this.#options.requestRestart('the feed was interrupted, and there are no checkpoints');
+      this.#attempt.restart('feedInterrupted');
     } else {
       this.#checkpointer?.checkSource();
     }
@@ -567,7 +572,7 @@ export class AttemptStartup {
     observer: PullTracker | undefined,
   ): Promise<RevisionSet> {
     const { context, stages } = this.#direction;
-    const { signal } = this.#options;
+    const { signal } = this.#attempt;
     try {
       const transfer = replicatePriorityDocs({ context, stages, first, observer, signal });
       // This comes second, so that the request for the feed is among the first ones.
@@ -598,22 +603,13 @@ export class AttemptStartup {
     checkpointer: Checkpointer,
     replicationId: string,
     since: Seq,
-  ): Promise<Attempt> {
-    const { direction, signal } = this.#options;
-    direction.activeTask.start(since);
+  ): Promise<LoopParts> {
+    this.#direction.context.log.debug(`The attempt starts at sequence ${formatSeq(since)}`);
+    this.#direction.activeTask.start(since);
     if (since === 0) void this.#reportBacklogSize();
     await push?.loadEarlierRecords();
-    return new Attempt({
-      direction,
-      since,
-      pipeline,
-      checkpointer,
-      rememberPull: await this.#createPullRecorder(replicationId),
-      push,
-      pull,
-      callbacks: this.#options,
-      signal,
-    });
+    const rememberPull = await this.#createPullRecorder(replicationId);
+    return { since, pipeline, checkpointer, rememberPull, push, pull };
   }
 }
 

@@ -1,0 +1,73 @@
+// Makes the plain route fall back to PouchDB's batch size, and to one request at a time. It does so
+// when it may be throttled, and after any failure in a backlog, because an error rarely shows that a
+// limit has caused it.
+import { isPlainRemote } from '../databases/open.js';
+import { isFetchFailure, isThrottled } from '../http/error-classes.js';
+import type { FailureClock, Work } from '../http/failure-clock.js';
+import type { TransferContext } from '../pipeline/context.js';
+
+/** How far an attempt had got when it failed. */
+export interface AttemptProgress {
+  /** It has started, and has not reached the end of the feed. */
+  isCatchingUp: boolean;
+  /** It has read at least one full batch of PouchDB. */
+  hasBacklog: boolean;
+}
+
+/** Lives as long as the replication. It has no effect without a server on the plain route. */
+export class BuiltinLimits {
+  readonly #getContext: () => TransferContext;
+  /** The attempt that falls back is a retry, which the failure clock times. */
+  readonly #work: Work;
+  #isActive = false;
+
+  constructor(getContext: () => TransferContext) {
+    this.#getContext = getContext;
+    this.#work = { kind: getContext().target.isRemote ? 'upload' : 'download' };
+  }
+
+  get isActive(): boolean {
+    return this.#isActive;
+  }
+
+  /** Applies the limits to all further attempts if they may avoid the error, and returns whether. */
+  activateAfter(error: unknown, { isCatchingUp, hasBacklog }: AttemptProgress): boolean {
+    if (this.#remotes.length === 0 || this.#isActive) return false;
+    // An error page, or a missing CORS header, makes a 429 look like a network error. Before the
+    // first responses, and once a live replication has caught up, an outage is far more likely.
+    const mayBeThrottled = isThrottled(error) || (isCatchingUp && isFetchFailure(error));
+    if (!mayBeThrottled && !hasBacklog) return false;
+    if (mayBeThrottled) for (const remote of this.#remotes) remote.slowDown();
+    this.#getContext().log.warn('Falling back to small, sequential requests', error);
+    this.#isActive = true;
+    for (const clock of this.#clocks) clock.recordFailure(this.#work, error);
+    return true;
+  }
+
+  /** The requests of the previous attempt still count toward a limit on parallel requests. */
+  async waitForEarlierRequests(signal: AbortSignal): Promise<void> {
+    for (const remote of this.#remotes) await remote.waitUntilIdle(signal);
+  }
+
+  recordBatchStart(): void {
+    for (const clock of this.#clocks) clock.recordTry(this.#work);
+  }
+
+  recordBatchEnd(): void {
+    for (const clock of this.#clocks) clock.recordSuccess(this.#work.kind);
+  }
+
+  /** Call this if an attempt ends without a restart. */
+  stopClock(): void {
+    for (const clock of this.#clocks) clock.end(this.#work);
+  }
+
+  get #remotes() {
+    const { source, target } = this.#getContext();
+    return [source, target].filter(isPlainRemote);
+  }
+
+  get #clocks(): FailureClock[] {
+    return this.#remotes.map(({ liveness }) => liveness.clock);
+  }
+}

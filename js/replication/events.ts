@@ -1,0 +1,291 @@
+// Emits the events of one direction of a replication as PouchDB's replicator does, in its order, and
+// keeps their counters. See `replicate` in pouchdb-replication.
+import { inspectError, isDenial } from '../core/errors.js';
+import type { ChangesPage } from '../databases/common/changes-reader.js';
+import { isNetworkError, markAsNetworkError } from '../http/error-classes.js';
+import type { WriteResult } from '../pipeline/writer.js';
+import type { BulkDocsResult, Doc, Seq } from '../protocol/types.js';
+import type { StatusReporter } from '../status/status-tracker.js';
+import { isRecord } from '../util/guards.js';
+import { type Counters, createCounters, type Replication } from './emitters.js';
+
+export interface ReplicationResult extends Counters {
+  ok: boolean;
+  status: 'complete' | 'cancelled' | 'aborting';
+}
+
+export interface EventsOptions {
+  replication: Replication;
+  status: StatusReporter;
+  /** Returns the number of deferred documents that are not among `docs`. */
+  countDeferredBesides: (docs: Doc[]) => number;
+  /** Is called for each `active`, and for each `paused` without an error. */
+  onProgress: () => void;
+}
+
+/** What follows a write. */
+export interface WriteOutcome {
+  /** The end of its batch, if every change up to there is now written. */
+  lastSeq: Seq | undefined;
+  /** The next attempt reads and writes the unconfirmed documents again, and counts them. */
+  restarts: boolean;
+}
+
+/** Lives as long as the replication. It emits nothing once the app has cancelled that. */
+export class ReplicationEvents {
+  readonly #options: EventsOptions;
+  readonly #replication: Replication;
+  #counters = createCounters();
+  #startTime = new Date().toISOString();
+  /** PouchDB's `replication.state`. The app sees it from the next event on. */
+  #state: 'pending' | 'active' | 'stopped' = 'pending';
+  /** The app has been told of requests that are being retried, and not yet of their end. */
+  #isFailing = false;
+  /** The error of a failing document that the status shows. */
+  #documentError: unknown;
+  /** A document's failure is reported both during its write and afterwards. */
+  #lastDocumentFailure: unknown;
+
+  /** The changes after the current batch, if the source reports them. */
+  #pendingAfterBatch: number | null = null;
+  /** The changes of that batch whose documents are still to be fetched. */
+  #unfetchedCount = 0;
+  /** The documents of the latest fetch that have not been reported. */
+  #unreportedCount = 0;
+
+  constructor(options: EventsOptions) {
+    this.#options = options;
+    this.#replication = options.replication;
+  }
+
+  get counters(): Counters {
+    return { ...this.#counters, errors: [...this.#counters.errors] };
+  }
+
+  startAttempt(): void {
+    this.#startTime = new Date().toISOString();
+    // After `paused` with an error, the next batch has to emit `active`.
+    if (this.#isFailing) this.#state = 'stopped';
+    this.#isFailing = false;
+  }
+
+  /** Apps may pass `last_seq` as `since`, so every change up to it must be written. */
+  setLastSeq(seq: Seq): void {
+    this.#counters.last_seq = seq;
+  }
+
+  // Batches
+
+  startBatch({ changes, lastSeq, pending }: ChangesPage): void {
+    const wasActive = this.#state === 'active';
+    this.#state = 'active';
+    this.#pendingAfterBatch = pending;
+    this.#emitCheckpoints(() => changes.map(({ seq }) => ({ pending_batch: seq })));
+    if (!wasActive) this.#emitActive();
+    this.#emitCheckpoints(() => [{ start_next_batch: lastSeq }]);
+    this.#emitCheckpoints(() => changes.map(({ row }) => ({ revs_diff: row })));
+  }
+
+  /** @param missingCount - The documents of which the target lacks a revision. */
+  recordDiff(missingCount: number): void {
+    this.#unfetchedCount = missingCount;
+  }
+
+  recordFetch(docs: Doc[], { hasMore }: { hasMore: boolean }): void {
+    const changeCount = new Set(docs.map(({ _id }) => _id)).size;
+    // A wrapper may have added documents.
+    this.#unfetchedCount = hasMore ? Math.max(1, this.#unfetchedCount - changeCount) : 0;
+    this.#unreportedCount = docs.length;
+    this.#counters.docs_read += docs.length;
+  }
+
+  /** Reports a part of the current write. {@link reportWrite} must not repeat its documents. */
+  reportConfirmed(docs: Doc[]): void {
+    this.#unreportedCount -= docs.length;
+    this.#counters.docs_written += docs.length;
+    this.#emitChange(docs, this.#unreportedCount + this.#unfetchedCount);
+  }
+
+  /** As in PouchDB, an error for a document's ID counts for all of its leaves. */
+  reportWrite({ docs, results, fatalError }: WriteResult, outcome: WriteOutcome): void {
+    const rejections = results.filter(({ error }) => error);
+    const errorsById = new Map(rejections.map((result) => [result.id, result]));
+    const errors = docs.flatMap((doc): BulkDocsResult | [] => errorsById.get(doc._id) ?? []);
+    const unconfirmedCount = fatalError ? this.#unreportedCount - docs.length : 0;
+    const counters = this.#counters;
+    if (outcome.restarts) counters.docs_read -= unconfirmedCount;
+    else counters.doc_write_failures += unconfirmedCount;
+    counters.docs_written += docs.length - errorsById.size;
+    counters.doc_write_failures += errorsById.size;
+    counters.errors = [...counters.errors, ...errors];
+    counters.last_seq = outcome.lastSeq ?? counters.last_seq;
+
+    for (const denial of errors.filter(isDenial)) this.#emitWithState('denied', denial);
+    const writtenDocs = docs.filter((doc) => !errorsById.has(doc._id));
+    this.#emitChange(writtenDocs, this.#unfetchedCount);
+  }
+
+  reportCheckpoint(seq: Seq): void {
+    this.#emitCheckpoints(() => [{ checkpoint: seq }]);
+  }
+
+  // Activity
+
+  /** Reports work that is no batch of the feed. */
+  reportActive(): void {
+    if (this.#state === 'active') return;
+    this.#state = 'active';
+    this.#emitActive();
+  }
+
+  /** @param error - Set if a document is waiting for a retry. */
+  reportIdle(error?: unknown): void {
+    if (error) {
+      this.#emit('requestError', this.#toPublicError(error));
+      this.#state = 'stopped';
+      this.#emitPausedWith(error);
+    } else {
+      this.#state = 'pending';
+      this.#emitPaused();
+    }
+  }
+
+  // Failures
+
+  /**
+   * Reports a document that has used up its tries, while others are still being transferred.
+   * `paused` is PouchDB's only event for an error that does not end the replication.
+   */
+  reportDocumentFailure(error: unknown): void {
+    if (error === this.#lastDocumentFailure) return;
+    this.#lastDocumentFailure = error;
+    this.setDocumentError(error);
+    if (this.#state !== 'active') return;
+    this.#emitPausedWith(error);
+    this.#emitActive();
+  }
+
+  /** @param error - `undefined` if no document is failing. */
+  setDocumentError(error: unknown): void {
+    if (error === this.#documentError) return;
+    this.#documentError = error;
+    this.#options.status.setDocumentError(error === undefined ? null : this.#toPublicError(error));
+  }
+
+  /** Reports requests that are still being retried after several seconds. */
+  reportFailing(error: unknown): void {
+    this.#options.status.setFailing(this.#toPublicError(error));
+    if (this.#isFailing || this.#state === 'stopped') return;
+    this.#isFailing = true;
+    this.#emitPausedWith(error);
+  }
+
+  /** Reports that those requests have succeeded, or that their transfer is under way again. */
+  reportResumed({ isCaughtUp }: { isCaughtUp: boolean }): void {
+    if (!this.#isFailing) return;
+    this.#isFailing = false;
+    if (this.#state === 'active') this.#emitActive();
+    else if (this.#state === 'pending' && isCaughtUp) this.#emitPaused();
+  }
+
+  /** Reports a failed attempt that is retried. As in PouchDB, the counters start again. */
+  reportRetry(error: unknown): void {
+    const result = this.#resultOf('aborting');
+    const wasStopped = this.#state === 'stopped';
+    this.#state = 'stopped';
+    this.#counters = createCounters();
+    this.#emit('requestError', toPublicError(error, result));
+    // `paused` is only emitted for the first of several failures in a row.
+    if (!wasStopped) this.#emitPausedWith(error, result);
+  }
+
+  // The end
+
+  /** Returns the argument of `complete`. */
+  finalResultOf(status: ReplicationResult['status']): ReplicationResult {
+    const times = { start_time: this.#startTime, end_time: new Date().toISOString() };
+    return { ...this.#resultOf(status), ...times };
+  }
+
+  /** Returns the argument of `error`. */
+  finalErrorOf(error: unknown): Error {
+    return toPublicError(error, this.finalResultOf('aborting'));
+  }
+
+  #resultOf(status: ReplicationResult['status']): ReplicationResult {
+    return { ok: status !== 'aborting', ...this.counters, status };
+  }
+
+  #toPublicError(error: unknown): Error {
+    return toPublicError(error, this.#resultOf('aborting'));
+  }
+
+  #emitActive(): void {
+    this.#options.onProgress();
+    this.#emitWithState('active');
+  }
+
+  #emitPaused(): void {
+    this.#options.onProgress();
+    this.#emitWithState('paused');
+  }
+
+  /** As in PouchDB, these listeners still see the previous value of `state`. */
+  #emitPausedWith(error: unknown, result = this.#resultOf('aborting')): void {
+    this.#emit('paused', toPublicError(error, result));
+    this.#publishState();
+  }
+
+  /** @param unwrittenCount - The changes of the batch that are still to be written. */
+  #emitChange(docs: Doc[], unwrittenCount: number): void {
+    if (docs.length === 0) return;
+    const change = { ok: true, start_time: this.#startTime, ...this.counters, docs };
+    if (this.#pendingAfterBatch === null) return this.#emitWithState('change', change);
+    const deferredCount = this.#options.countDeferredBesides(docs);
+    const pending = this.#pendingAfterBatch + unwrittenCount + deferredCount;
+    this.#emitWithState('change', { ...change, pending });
+  }
+
+  /** Few apps listen for these events, so their arguments are only created on demand. */
+  #emitCheckpoints(listInfos: () => object[]): void {
+    if (this.#replication.listenerCount('checkpoint') === 0) return;
+    for (const info of listInfos()) this.#emitWithState('checkpoint', info);
+  }
+
+  #emitWithState(name: string, value?: unknown): void {
+    this.#publishState();
+    this.#emit(name, value);
+  }
+
+  #emit(name: string, value: unknown): void {
+    if (!this.#replication.cancelled) this.#replication.emit(name, value);
+  }
+
+  #publishState(): void {
+    if (!this.#replication.cancelled) this.#replication.state = this.#state;
+  }
+}
+
+/**
+ * Returns the error with the replication's `result` attached, as PouchDB reports it. It is a copy,
+ * because the same error can be reported again with another result.
+ */
+function toPublicError(error: unknown, result: ReplicationResult): Error {
+  const source = isRecord(error) ? error : { message: String(error) };
+  // The `name` and `message` of a DOMException are inherited getters.
+  const inherited = Object.hasOwn(source, 'message')
+    ? {}
+    : { name: inspectError(source).name, message: source.message };
+  const ownProperties = Object.getOwnPropertyNames(source).map(
+    (name) => [name, Reflect.get(source, name)] as const,
+  );
+  const copy = { ...inherited, ...Object.fromEntries(ownProperties), result };
+  inheritFromError(copy);
+  if (isNetworkError(error)) markAsNetworkError(copy);
+  return copy;
+}
+
+/** Unlike with `new Error()`, the properties stay enumerable, as they are in PouchDB's errors. */
+function inheritFromError(value: object): asserts value is Error {
+  Object.setPrototypeOf(value, Error.prototype);
+}
