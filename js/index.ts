@@ -9,7 +9,7 @@ import { verify as runVerify } from './api/verify.js';
 import { assertValidOptions, copyOptions } from './core/options.js';
 import { setWasmSource } from './engine/wasm-source.js';
 import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.js';
-import { pendingUploads as runPendingUploads } from './pending/find-pending.js';
+import { pendingUploads as runPendingUploads } from './extensions/pending/find-pending.js';
 import { assertSupportedRuntime } from './platform/environment.js';
 import type {
   BulkGetOptions,

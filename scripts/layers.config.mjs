@@ -6,17 +6,18 @@
  */
 const LAYERS = [
   ['index', 'api'],
+  ['extensions/tabs'],
+  ['extensions/status'],
+  ['extensions'],
   ['replication'],
-  ['status'],
-  ['pending'],
   ['pipeline'],
   ['databases'],
   ['engine'],
   ['pouchdb-internals'],
   ['http'],
-  ['core/stats', 'core/progress'],
+  ['core/stats'],
   ['protocol'],
-  ['core/errors', 'core/options', 'core/log', 'public-types'],
+  ['core/errors', 'core/restarts', 'core/options', 'core/log', 'public-types'],
   ['util'],
   ['platform'],
 ];

@@ -2,6 +2,7 @@
 //
 // The engine downloads what it can. Every other document is read with `bulkGet`, as by `getDocs` in
 // pouchdb-replication, so that the same rows decide about `ok`.
+import { forEachPart } from '../pipeline/transfer.js';
 import pMap from 'p-map';
 import { inspectError, revisionError } from '../core/errors.js';
 import { Log } from '../core/log.js';
@@ -73,15 +74,14 @@ async function fetchPlanned(
   const job = downloader.enqueue(revisions);
   const docs: Doc[] = [];
   const undeliveredIds = new Set<string>();
-  while (job.hasMore) {
-    const result = await job.next(true);
+  await forEachPart(job, { waitsForAll: true }, (result) => {
     if (state.cancelled) throw cancelledError();
     for (const doc of result.docs) docs.push(doc);
     for (const entry of result.undelivered) {
       if (entry.reason === 'failed' && !mayBeErrorRow(source, entry.error)) throw entry.error;
       if (entry.reason !== 'omitted') undeliveredIds.add(entry.revision.id);
     }
-  }
+  });
   if (undeliveredIds.size === 0) return { ok: true, docs };
   const undelivered = revisions.filter(({ id }) => undeliveredIds.has(id));
   const plainSource = new RemotePouchDatabase(source.pouch, log, 'revisions were not delivered');

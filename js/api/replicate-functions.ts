@@ -1,8 +1,9 @@
 // The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like the built-in functions, they return
 // their emitter synchronously. The replication itself starts afterwards.
+import type { Call, CallDirection } from '../replication/extension.js';
+import { EXTENSIONS } from './extensions.js';
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
-import { pendingUploadsOf } from '../pending/find-pending.js';
 import {
   type Callback,
   type DatabaseArgument,
@@ -19,14 +20,9 @@ import {
   normalizeOptions,
   whyInvalid,
 } from '../pouchdb-internals/replication-options.js';
-import type { Options, Status } from '../public-types.js';
+import type { Options } from '../public-types.js';
 import { defineEmitterClasses, forwardWrites } from '../replication/emitters.js';
-import {
-  type DirectionParams,
-  type StartParams,
-  startReplication,
-} from '../replication/replication-group.js';
-import { StatusStore } from '../status/status-store.js';
+import { type StartParams, startReplication } from '../replication/replication-group.js';
 
 export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
 
@@ -42,21 +38,24 @@ export function createReplicateFunctions(
   defaults: Options,
 ): PluginFunctions {
   const { Replication, Sync } = defineEmitterClasses(getEventEmitterClass(PouchDB));
-  const common = { PouchDB, builtinReplicate: builtin.replicate };
+  const common = { PouchDB, builtinReplicate: builtin.replicate, extensions: EXTENSIONS };
 
   function createDirection(
     source: PouchInstance,
     target: PouchInstance,
     options: ReplicateOptions,
     callback?: Callback,
-  ): DirectionParams {
+  ): CallDirection {
     const replication = new Replication([source, target], callback);
     return { source, target, options, replication, stats: new StatsCollector() };
   }
 
-  function startAlone(direction: DirectionParams, pluginOptions: Options) {
+  function startAlone(direction: CallDirection, pluginOptions: Options) {
     const emitter = direction.replication;
-    attachInspectorAndStart({ ...common, pluginOptions, directions: [direction], emitter });
+    attachInspectorAndStart({
+      ...common,
+      call: { emitter, directions: [direction], pluginOptions },
+    });
     return emitter;
   }
 
@@ -88,9 +87,7 @@ export function createReplicateFunctions(
     const pluginOptions = options.plugin;
     attachInspectorAndStart({
       ...common,
-      pluginOptions,
-      directions: [push, pull],
-      emitter,
+      call: { emitter, directions: [push, pull], pluginOptions },
       repeat(completed) {
         const { source, target } = completed;
         const again = createDirection(source, target, { ...completed.options, retry: false });
@@ -135,62 +132,37 @@ function resolveDatabase(
 }
 
 /** Adds the `fastSync` property to the emitter, and starts the replication in the background. */
-function attachInspectorAndStart(params: Omit<StartParams, 'statusStore'>): void {
-  const { emitter, directions } = params;
-  const statusStore = new StatusStore();
-  emitter.on('newListener', (event: string) => {
-    if (event === 'status') statusStore.markObserved();
-  });
-  // A reactive proxy, as in Vue, can only wrap the value of a configurable property.
-  const value = createInspector(directions, statusStore);
-  Object.defineProperty(emitter, 'fastSync', { value, configurable: true });
-  for (const { replication } of directions) {
-    replication.prependListener('complete', () => {
-      if (directions.every((direction) => direction.replication.cancelled))
-        showEarlyEnd({ emitter, statusStore }, { state: 'stopped', error: null });
-    });
+function attachInspectorAndStart(params: StartParams): void {
+  const { call, extensions } = params;
+  const inspector = createInspector(call);
+  for (const extension of extensions) {
+    const members = extension.describe?.(call) ?? {};
+    Object.defineProperties(inspector, Object.getOwnPropertyDescriptors(members));
   }
-  void startAfterReturn({ ...params, statusStore });
-}
-
-/** Updates the status of a replication that ends before anything else has done so. */
-function showEarlyEnd(
-  { emitter, statusStore }: Pick<StartParams, 'emitter' | 'statusStore'>,
-  end: Pick<Status, 'state' | 'error'>,
-): void {
-  if (statusStore.current.state !== 'connecting') return;
-  statusStore.set({ ...statusStore.current, ...end });
-  emitter.emit('status', statusStore.current);
+  // A reactive proxy, as in Vue, can only wrap the value of a configurable property.
+  Object.defineProperty(call.emitter, 'fastSync', { value: inspector, configurable: true });
+  void startAfterReturn(params);
 }
 
 async function startAfterReturn(params: StartParams): Promise<void> {
+  const { directions, pluginOptions } = params.call;
   try {
     // The app attaches its listeners after the call has returned, and they must see every event.
     // Unlike `await`, `then` keeps the zone of zone.js.
     await Promise.resolve().then(() => startReplication(params));
   } catch (error) {
-    new Log(params.pluginOptions.logger).warn('Starting the replication failed', error);
-    const statusError = error instanceof Error ? error : new Error(String(error));
-    showEarlyEnd(params, { state: 'error', error: statusError });
-    const remaining = params.directions.filter(({ replication }) => !replication.cancelled);
+    new Log(pluginOptions.logger).warn('Starting the replication failed', error);
+    const remaining = directions.filter(({ replication }) => !replication.cancelled);
     for (const { replication } of remaining) replication.end('error', error);
   }
 }
 
-/** Creates the value of the `fastSync` property. public-types.ts documents it. */
-function createInspector(directions: StartParams['directions'], statusStore: StatusStore) {
-  const [first, second] = directions;
+/** Creates the core's part of the `fastSync` property. public-types.ts documents it. */
+function createInspector({ directions: [first, second] }: Call): object {
   return {
-    get status() {
-      statusStore.markObserved();
-      return statusStore.current;
-    },
     get stats() {
       if (!second) return first.stats.snapshot();
       return { push: first.stats.snapshot(), pull: second.stats.snapshot() };
-    },
-    pendingUploads() {
-      return pendingUploadsOf(directions);
     },
   };
 }

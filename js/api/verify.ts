@@ -1,14 +1,21 @@
 // Implements `verify()`, which finds the exact difference between a local and a remote database.
 // index.ts documents it.
+import { compressionHooksOf } from '../extensions/compression/index.js';
+import { ServerPair } from '../replication/server-pair.js';
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
 import { hasWriteQuorum } from '../databases/checks/write-quorum.js';
 import type { Database } from '../databases/database.js';
 import { withDatabase } from '../databases/open.js';
 import { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import { assertLocal, assertRemote, assertValid, scanPending } from '../pending/find-pending.js';
-import { compareLeaves, type ComparisonParams } from '../pending/leaf-comparison.js';
-import { RemoteState } from '../pending/remote-state.js';
+import {
+  assertLocal,
+  assertRemote,
+  assertValid,
+  scanPending,
+} from '../extensions/pending/find-pending.js';
+import { compareLeaves, type ComparisonParams } from '../extensions/pending/leaf-comparison.js';
+import { RemoteState } from '../extensions/pending/remote-state.js';
 import {
   type DatabaseArgument,
   type DatabaseOptions,
@@ -42,8 +49,8 @@ export async function verify(
   const log = new Log(pluginOptions.logger).child(`${redactedUrl(remotePouch)} verify`);
   const openOptions = { stats: new StatsCollector(), log, pluginOptions };
   const compareBothWays = async (database: Database) => {
-    const remoteState = new RemoteState(new PouchDatabase(db, log), database);
-    const params = { remoteState, pluginOptions, signal, repair };
+    const remoteState = new RemoteState(new ServerPair(new PouchDatabase(db, log), database));
+    const params = { remoteState, pluginOptions, signal, repair, createHooks: compressionHooksOf };
     return {
       missingOnLocal: await findMissing(
         { ...params, direction: 'pull', options: pull },

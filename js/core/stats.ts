@@ -1,12 +1,7 @@
 // Collects the statistics of one direction of a replication, for `fastSync.stats`.
 import type { Stats } from '../public-types.js';
-import { ProgressMeter } from './progress.js';
-
-/** Error responses are much smaller than this, so retries do not count as activity. */
-const BYTES_PER_ACTIVITY = 10_000;
 
 export class StatsCollector {
-  readonly progress = new ProgressMeter();
   readonly #startedAt = performance.now();
   #endedAt: number | undefined;
   readonly #waitMs = { feed: 0, diff: 0, write: 0 };
@@ -23,13 +18,8 @@ export class StatsCollector {
     return this.#docsWritten;
   }
 
-  /** A number without a unit that changes while data is transferred or changes are processed. */
-  get activity(): number {
-    return (
-      this.progress.processedChanges +
-      this.#docsWritten +
-      Math.floor(this.#bytesReceived / BYTES_PER_ACTIVITY)
-    );
+  get bytesReceived(): number {
+    return this.#bytesReceived;
   }
 
   recordBytesReceived(byteCount: number): void {

@@ -2,7 +2,6 @@
 // with the plugin's own requests, and pouch/ with the methods of the app's PouchDB instance. open.ts
 // chooses between them. The defaults here are for a database without the ability in question.
 import type { Log } from '../core/log.js';
-import type { LackingFiles } from '../core/progress.js';
 import type { StatsCollector } from '../core/stats.js';
 import type { Liveness } from '../http/liveness.js';
 import { type RetryOptions, withRetries } from '../http/retry.js';
@@ -25,14 +24,13 @@ import type {
   Attachment,
   DatabaseInfo,
   Doc,
-  DocLeaves,
   NewDoc,
   RevisionRef,
   RevsDiff,
   RevsDiffRequest,
   Seq,
+  LackingFiles,
 } from '../protocol/types.js';
-import type { First } from '../public-types.js';
 import { throwIfAborted } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
 import type { ChangesReader, FeedOptions } from './common/changes-reader.js';
@@ -41,6 +39,7 @@ import type {
   DownloaderOptions,
   Refresh,
   RefreshOptions,
+  DownloadEvent,
 } from './common/downloader.js';
 import type { TransferSettings, WriteFunction, WriteRequest } from './common/transfer.js';
 
@@ -49,6 +48,7 @@ export type DatabaseRetryOptions = Omit<RetryOptions, 'log' | 'liveness'>;
 export interface DownloadContext extends Omit<TransferSettings, 'options'> {
   /** The database that the documents are for. Attachments that it has are not downloaded. */
   target: Database;
+  onDownload?: (event: DownloadEvent) => void;
 }
 
 /** What a database can tell if it shows the whole history of its documents. */
@@ -229,11 +229,6 @@ export abstract class Database {
    */
   abstract readFeedPage(page: PageParams, operation: string, signal: AbortSignal): Promise<unknown>;
 
-  /** Returns the documents that the `first` option selects, or `undefined` if it does not apply. */
-  listPriorityDocs(_first: First, _settings: TransferSettings): Promise<DocLeaves[] | undefined> {
-    return Promise.resolve(undefined);
-  }
-
   /** Prepares the connection, so that the first read of documents is faster. */
   prepareReads(): void {}
 
@@ -304,7 +299,7 @@ export abstract class Database {
   async waitForIndexes(): Promise<void> {}
 
   /** Keep the function for all attempts, as it may adapt. Call it through {@link wrapBulkDocs}. */
-  abstract createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction;
+  abstract createWrite(settings: TransferSettings): WriteFunction;
 
   /** Returns `bulkDocs` for one call, with the app's code around or instead of `implementation`. */
   wrapBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'> {

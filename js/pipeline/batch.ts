@@ -1,14 +1,10 @@
 // One page of changes on its way to the target. Its diff and its documents are requested in
 // advance, so `diff()` and `transfer()` rarely have to wait for them.
+import type { BatchInfo } from './hooks.js';
 import { FastSyncError, isDenial, throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
-import type {
-  Downloader,
-  FetchJob,
-  FetchResult,
-  Undelivered,
-} from '../databases/common/downloader.js';
+import type { FetchJob, FetchResult, Undelivered } from '../databases/common/downloader.js';
 import type { FailureRun } from '../databases/common/failure-run.js';
 import type { Database } from '../databases/database.js';
 import { isPermanent } from '../http/error-classes.js';
@@ -32,21 +28,18 @@ import { writesWholeBatches } from './batch-limits.js';
 import type { TransferContext } from './context.js';
 import { findDeletions } from './deletions.js';
 import type { Stages } from './stages.js';
-import { forEachPart } from './transfer.js';
-import type { WriteCallbacks, WriteResult } from './writer.js';
+import { forEachPart, type Transfer, type WriteOptions } from './transfer.js';
+import type { WriteResult } from './writer.js';
 
-export interface BatchParams {
-  page: ChangesPage;
+export interface BatchParams extends BatchInfo {
   diff: Promise<DiffResult>;
   /** Resolves with `undefined` if there is nothing to fetch. */
   fetchJob: Promise<FetchJob | undefined>;
-  /** Where the changes come from. Deferred ones have already been transferred in the background. */
-  origin: 'feed' | 'retries' | 'deferred';
-  /** The result of that transfer, if the target is a server. */
+  /** For deferred documents, the result of their transfer to a server. */
   upload?: WriteResult;
   context: TransferContext;
   stages: Stages;
-  downloader: Downloader;
+  transfer: Transfer;
   failureRun: FailureRun;
   signal: AbortSignal;
   /** Tells the pipeline that the diff is needed now. */
@@ -55,15 +48,10 @@ export interface BatchParams {
   onFinish: () => Promise<void>;
 }
 
-export interface BatchWriteResult extends WriteResult {
-  /** Revisions that were rejected, but that the target turned out to have already. */
-  present?: RevisionRef[];
-}
-
 /** Documents that fail in any step, or have to follow others, are added to the waiting ones. */
-export class Batch {
+export class Batch implements BatchInfo {
   readonly page: ChangesPage;
-  readonly origin: BatchParams['origin'];
+  readonly origin: BatchInfo['origin'];
   readonly #params: BatchParams;
   /** In a push, the deletions that were read before the last documents of the batch. */
   #tombstones: Doc[] = [];
@@ -127,21 +115,19 @@ export class Batch {
    */
   async write(
     docs: Doc[],
-    { onConfirmed, onFailed }: WriteCallbacks = {},
-  ): Promise<BatchWriteResult> {
-    const { context, stages, downloader, upload, signal } = this.#params;
+    { onConfirmed, onFailed }: Pick<WriteOptions, 'onConfirmed' | 'onFailed'> = {},
+  ): Promise<WriteResult> {
+    const { context, stages, transfer, upload } = this.#params;
     const { isAssumed } = await this.#params.diff;
-    const restoreAttachments = (rejected: Doc[]) => downloader.restoreAttachments(rejected);
     let isDivided = upload !== undefined || ((await this.#params.fetchJob)?.hasMore ?? false);
     const deletions = context.target.isRemote ? findDeletions(docs, this.page.changes) : undefined;
     const deletionIds = new Set(deletions?.keys());
-    const request = { docs, deletionIds, signal, restoreAttachments };
     const onPart = (part: Doc[]) => {
       isDivided = true;
       onConfirmed?.(part);
     };
     const rawResult =
-      upload ?? (await stages.writer.write(request, { onConfirmed: onPart, onFailed }));
+      upload ?? (await transfer.write(docs, { deletionIds, onConfirmed: onPart, onFailed }));
     let result = isAssumed ? await this.#ignoreErrorsOfPresentDocs(docs, rawResult) : rawResult;
     if (this.origin !== 'deferred') result = this.#postponeDenials(result);
     if (isDivided && context.target.isRemote && this.origin !== 'retries')
@@ -256,7 +242,7 @@ export class Batch {
    * but in a divided batch the server may deny the children. So these are not reported yet, and are
    * sent once more.
    */
-  async #retryEarlyDenials(result: BatchWriteResult): Promise<BatchWriteResult> {
+  async #retryEarlyDenials(result: WriteResult): Promise<WriteResult> {
     const { context, stages } = this.#params;
     const { missing } = await this.#params.diff;
     const { changes } = this.page;
@@ -280,7 +266,7 @@ export class Batch {
    * A document may be denied only because it has passed a parent that is deferred or held. So it is
    * not reported yet, and is sent again after those documents.
    */
-  #postponeDenials(result: BatchWriteResult): BatchWriteResult {
+  #postponeDenials(result: WriteResult): WriteResult {
     const { waiting } = this.#params.stages;
     const denials = result.results.filter(mayDependOnOrder).filter(({ id }) => this.#isListed(id));
     if (denials.length === 0) return result;
@@ -319,7 +305,7 @@ export class Batch {
    * An upload without a diff may include revisions that the server already has. PouchDB would not
    * have sent those, so their rejection must not be reported.
    */
-  async #ignoreErrorsOfPresentDocs(docs: Doc[], result: WriteResult): Promise<BatchWriteResult> {
+  async #ignoreErrorsOfPresentDocs(docs: Doc[], result: WriteResult): Promise<WriteResult> {
     const { context, stages, signal } = this.#params;
     const failedIds = new Set(result.results.filter(({ error }) => error).map(({ id }) => id));
     if (failedIds.size === 0 && !isPermanent(result.fatalError)) return result;
@@ -339,7 +325,7 @@ export class Batch {
   }
 }
 
-function withoutDocuments(result: BatchWriteResult, ids: Set<string>): BatchWriteResult {
+function withoutDocuments(result: WriteResult, ids: Set<string>): WriteResult {
   return {
     ...result,
     docs: result.docs.filter(({ _id }) => !ids.has(_id)),

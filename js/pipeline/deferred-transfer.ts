@@ -5,14 +5,9 @@
 //
 // A local database gets all files that have arrived since its last write. PouchDB hashes a `Blob` in
 // small asynchronous steps (`binaryMd5` in pouchdb-md5), which only overlap within one write.
+import { Transfer, forEachPart } from './transfer.js';
 import { builtinReadSize } from '../core/options.js';
-import { totalBytesOf } from '../core/progress.js';
-import type {
-  Downloader,
-  DownloaderOptions,
-  FetchJob,
-  FetchResult,
-} from '../databases/common/downloader.js';
+import type { DownloaderOptions, FetchJob, FetchResult } from '../databases/common/downloader.js';
 import { mergeResults } from '../databases/common/fetch-results.js';
 import { maxBufferBytesOf } from '../databases/common/read-sizer.js';
 import type { DiffResult } from '../protocol/diff-result.js';
@@ -49,8 +44,6 @@ export interface TransferredGroup {
 export interface DeferredTransferOptions {
   context: TransferContext;
   stages: Stages;
-  /** See `PushTracker.prepareQuorumCheck`. */
-  prepareQuorumCheck?: () => (() => Promise<void>) | undefined;
   checkFeed?: DownloaderOptions['checkFeed'];
   /** See `WriteCallbacks.onFailed`. */
   onDocumentFailed?: (error: unknown) => void;
@@ -64,7 +57,7 @@ export interface DeferredTransferOptions {
 export class DeferredTransfer {
   readonly #options: DeferredTransferOptions;
   readonly #waiting: WaitingDocuments;
-  readonly #downloader: Downloader;
+  readonly #transfer: Transfer;
   /** The documents that are being transferred, by ID. `undefined` between two rounds. */
   #round: Map<string, Change> | undefined;
   #ready: TransferredGroup | undefined;
@@ -74,7 +67,7 @@ export class DeferredTransfer {
     const { context, stages, signal } = options;
     this.#options = options;
     this.#waiting = stages.waiting;
-    this.#downloader = context.source.createDownloader(context, {
+    this.#transfer = new Transfer(context, stages, {
       isLowPriority: true,
       checkFeed: options.checkFeed,
       isNeeded: (id, digests) => this.#isNeeded(id, digests),
@@ -102,7 +95,10 @@ export class DeferredTransfer {
     this.#waiting.startTransfer(changes);
     await stages.writer.waitForLowPriorityWrite();
     const diff = await stages.diff(changes, signal);
-    const downloads = groups.map((group) => ({ group, job: this.#enqueue(group, diff) }));
+    const downloads = groups.map((group) => {
+      const job = this.#transfer.fetch(group, selectDiff(diff, group).missing);
+      return { group, job };
+    });
     for (const { group, job } of downloads) {
       if (context.target.isRemote) {
         const fetched = await fetchAll(job);
@@ -117,13 +113,12 @@ export class DeferredTransfer {
   /** Divides a group. The downloader limits the bytes of a part. */
   async #deliverOnArrival(group: Change[], diff: DiffResult, job: FetchJob): Promise<void> {
     let remaining = group;
-    while (job.hasMore) {
-      const fetched = await job.next(false);
+    await forEachPart(job, { waitsForAll: false }, async (fetched) => {
       const ids = documentIdsOf(fetched);
       const arrived = remaining.filter(({ id }) => ids.has(id));
       remaining = remaining.filter(({ id }) => !ids.has(id));
       if (ids.size > 0) await this.#deliver(arrived, diff, fetched);
-    }
+    });
     // The target already has these documents, or no longer needs them.
     if (remaining.length > 0) await this.#deliver(remaining, diff, { docs: [], undelivered: [] });
   }
@@ -138,7 +133,7 @@ export class DeferredTransfer {
     let groupBytes = 0;
     const groups = [group];
     for (const { change, files } of this.#waiting.listDeferred(MAX_ROUND_DOCS)) {
-      const bytes = totalBytesOf(files);
+      const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
       const isFull = groupBytes + bytes > maxBytes || group.length >= maxCount;
       if (isFull && group.length > 0) {
         if (!source.isRemote) break;
@@ -150,17 +145,6 @@ export class DeferredTransfer {
       groupBytes += bytes;
     }
     return groups;
-  }
-
-  /** A local document may have been edited or made private at any time since it was listed. */
-  #enqueue(changes: Change[], diff: DiffResult): FetchJob {
-    const { context, stages, signal } = this.#options;
-    const refresh = context.source.revisionTrees?.followEdits({
-      options: context.options,
-      changes,
-      compare: (documents) => stages.diff(documents, signal),
-    });
-    return this.#downloader.enqueue(selectDiff(diff, changes).missing.list(), refresh);
   }
 
   /** Resolves when the batch of the group is finished. */
@@ -188,14 +172,11 @@ export class DeferredTransfer {
 
   /** Leaves out the documents that were deleted since they were listed. The batch holds those. */
   async #upload(changes: Change[], fetched: FetchResult): Promise<WriteResult | undefined> {
-    const { stages, prepareQuorumCheck, onDocumentFailed: onFailed, signal } = this.#options;
+    const { onDocumentFailed: onFailed } = this.#options;
     const deletions = findDeletions(fetched.docs, changes);
     const docs = fetched.docs.filter(({ _id }) => deletions.get(_id)?.isListed ?? true);
     if (docs.length === 0) return undefined;
-    const checkQuorum = prepareQuorumCheck?.();
-    const result = await stages.writer.writeWithLowPriority({ docs, signal }, { onFailed });
-    await checkQuorum?.();
-    return result;
+    return this.#transfer.write(docs, { isLowPriority: true, onFailed });
   }
 
   /** An ancestor that follows its descendant would be reported as a change, or become a conflict. */
@@ -240,6 +221,6 @@ function documentIdsOf({ docs, undelivered }: FetchResult): Set<string> {
 
 async function fetchAll(job: FetchJob): Promise<FetchResult> {
   const results: FetchResult[] = [];
-  while (job.hasMore) results.push(await job.next(true));
+  await forEachPart(job, { waitsForAll: true }, (part) => void results.push(part));
   return mergeResults(results);
 }

@@ -1,13 +1,13 @@
 // Skips the request for a diff in two cases: the target was empty a moment ago, or the local feed
 // ends with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
 //
-// The comparison of pulled revisions is only postponed. See replication/echoes.ts.
+// The comparison of pulled revisions is only postponed. See replication/known-revisions/.
 import { totalStubBytes } from '../databases/common/attachment-stubs.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
 import { attachmentsOf, leavesOfAll } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Doc } from '../protocol/types.js';
+import type { Change, Doc, RevisionRef } from '../protocol/types.js';
 import { utf8Length } from '../util/json.js';
 import { maxQueuedChangesOf } from './batch-limits.js';
 import type { TransferContext } from './context.js';
@@ -18,10 +18,11 @@ const MAX_SMALL_BATCH_CHANGES = 50;
 /** Uploading this much in vain takes about one round trip on a slow uplink, as the diff would. */
 const MAX_UNCOMPARED_BYTES = 8_000;
 
-/** Hints about which revisions the server has, based on the records of earlier transfers. */
-export interface UploadHints {
-  /** Whether the server most likely has none of these revisions. */
-  areNewEdits(changes: Change[]): Promise<boolean>;
+/** What a push knows about the revisions that came from its target. */
+export interface PullHints {
+  wasPulled(revision: RevisionRef): boolean;
+  /** Takes over the comparison of a change if all its leaves were pulled, and returns whether. */
+  postpone(change: Change): boolean;
 }
 
 /** What is known about the target when an attempt starts. */
@@ -30,14 +31,12 @@ export interface DiffHints {
   isTargetEmpty?: boolean;
   /** This replication has run before, between the same two databases. */
   hasRunBefore?: boolean;
-  /** An earlier attempt has failed, so every change is compared until the end of the feed. */
+  /** An earlier attempt has failed, so no edit counts as new until the end of the feed. */
   isRetry?: boolean;
-  /** Only for a push to a server. */
-  uploads?: UploadHints;
-  /** See `Echoes`. */
-  echoes?: { postpone(change: Change): boolean };
-  /** The revisions that the `first` option has already written. */
-  priorityRevisions?: Promise<RevisionSet>;
+  /** Only for a push from a local database to a server. */
+  pulls?: PullHints;
+  /** Resolves with the revisions that were written ahead of the feed. */
+  writtenAhead?: Promise<RevisionSet>;
 }
 
 export class DiffShortcuts {
@@ -60,8 +59,7 @@ export class DiffShortcuts {
 
   /** Call this at the end of the feed, when all changes but the echoes have been compared. */
   markCaughtUp(): void {
-    const { uploads, echoes } = this.#hints;
-    this.#hints = { uploads, echoes, hasRunBefore: true };
+    this.#hints = { pulls: this.#hints.pulls, hasRunBefore: true };
   }
 
   /** Call this if revisions up to a local sequence may have been sent before their own changes. */
@@ -71,15 +69,15 @@ export class DiffShortcuts {
 
   /** Postpones the changes that were pulled from the target, and returns the others. */
   postponeEchoes(changes: Change[]): Change[] {
-    const { echoes, isRetry } = this.#hints;
-    if (!echoes || isRetry || !this.#context.target.canSkipDiff) return changes;
-    return changes.filter((change) => !echoes.postpone(change));
+    const { pulls } = this.#hints;
+    if (!pulls || !this.#context.target.canSkipDiff) return changes;
+    return changes.filter((change) => !pulls.postpone(change));
   }
 
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
     const { target, stats } = this.#context;
-    const { isTargetEmpty, hasRunBefore, isRetry, uploads, priorityRevisions } = this.#hints;
-    const alreadyWritten = await priorityRevisions;
+    const { isTargetEmpty, hasRunBefore, isRetry, writtenAhead } = this.#hints;
+    const alreadyWritten = await writtenAhead;
     const mayBeSent =
       this.#comparesUpToSeq > 0 &&
       changes.some(({ seq }) => seqNumber(seq) <= this.#comparesUpToSeq);
@@ -91,8 +89,8 @@ export class DiffShortcuts {
       }
       return { missing, failed: [] };
     }
-    const mayGuess = uploads && hasRunBefore && !isRetry && canSkipDiff;
-    if (mayGuess && (await this.#isSmallTail(changes)) && (await uploads.areNewEdits(changes))) {
+    const mayGuess = hasRunBefore && !isRetry && canSkipDiff;
+    if (mayGuess && (await this.#areNewEdits(changes))) {
       // The feed of the `indexeddb` adapter may repeat these rows before their upload is recorded.
       this.compareUpTo(Math.max(...changes.map(({ seq }) => seqNumber(seq))));
       return { missing: allMissing(changes), failed: [], isAssumed: true };
@@ -112,6 +110,16 @@ export class DiffShortcuts {
     // A few changes may have been written a moment ago, and transferred by another replication. For
     // a local target, ruling that out takes one read instead of one for each change.
     return !target.isRemote && target.isEmpty();
+  }
+
+  /** Whether the server most likely has none of these revisions, and they are few. */
+  async #areNewEdits(changes: Change[]): Promise<boolean> {
+    const { pulls } = this.#hints;
+    if (!pulls || !(await this.#isSmallTail(changes))) return false;
+    const hasConflicts = changes.some(({ leaves }) => leaves.length > 1);
+    if (hasConflicts || leavesOfAll(changes).some((leaf) => pulls.wasPulled(leaf))) return false;
+    const answers = await this.#context.hooks.run((each) => each.mayTargetHave?.(changes));
+    return !answers.includes(true);
   }
 
   /** Whether these are the last changes of a local source, and their upload is known to be small. */

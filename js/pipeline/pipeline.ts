@@ -1,6 +1,7 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
+import { Transfer } from './transfer.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
 import {
   type ChangesPage,
@@ -9,12 +10,7 @@ import {
   type FeedPage,
   FIRST_PAGE_ROWS,
 } from '../databases/common/changes-reader.js';
-import type {
-  Downloader,
-  DownloaderOptions,
-  FetchJob,
-  FetchResult,
-} from '../databases/common/downloader.js';
+import type { DownloaderOptions, FetchJob, FetchResult } from '../databases/common/downloader.js';
 import { FailureRun } from '../databases/common/failure-run.js';
 import { withWholeDocuments } from '../databases/common/fetch-results.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
@@ -35,7 +31,7 @@ import {
   throwIfAborted,
   whenSettled,
 } from '../util/async.js';
-import { Batch } from './batch.js';
+import { Batch, type BatchParams } from './batch.js';
 import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './batch-limits.js';
 import type { TransferContext } from './context.js';
 import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
@@ -66,7 +62,6 @@ export interface PipelineOptions {
   skipsRetries?: boolean;
   /** Let other documents pass those with large files. The plain route ignores this. */
   defersFiles?: boolean;
-  prepareQuorumCheck?: DeferredTransferOptions['prepareQuorumCheck'];
   onDocumentFailed?: DeferredTransferOptions['onDocumentFailed'];
   /** Its `login` fails with the feed. */
   feed?: FeedControls;
@@ -96,11 +91,15 @@ export class Pipeline {
   readonly #context: TransferContext;
   readonly #signal: AbortSignal;
   readonly #isLive: boolean;
-  readonly #downloader: Downloader;
+  readonly #transfer: Transfer;
   readonly #filter: (row: FeedRow) => boolean;
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
-  readonly #failureRun = new FailureRun();
+  /** What all batches share. */
+  readonly #batchParts: Pick<
+    BatchParams,
+    'context' | 'stages' | 'transfer' | 'failureRun' | 'signal'
+  >;
   readonly #pushWindow: PushWindow;
   /** The sequence of a local source before its feed was read. */
   #startSeq: number | undefined;
@@ -139,13 +138,15 @@ export class Pipeline {
     this.#isLive = isLive(context.options);
     this.#processedSeq = options.since;
     this.#pushWindow = new PushWindow(context.target);
-    this.#downloader = context.source.createDownloader(withoutFeedShare(context), {
+    this.#transfer = new Transfer(withoutFeedShare(context), stages, {
       isTargetEmpty: () => this.#shortcuts.isTargetEmpty,
       batchSize: context.options.batch_size,
       defersFiles: options.defersFiles,
       checkFeed: options.checkFeed,
       signal,
     });
+    const failureRun = new FailureRun();
+    this.#batchParts = { context, stages, transfer: this.#transfer, failureRun, signal };
     this.#filter = createChangeFilter(context.options, (error) =>
       context.log.warn('The filter threw; the change passes', error),
     );
@@ -332,7 +333,7 @@ export class Pipeline {
   #skip({ lastSeq, pending }: ChangesPage): void {
     if (this.#queue.length === 0 && pending !== null) {
       this.#pendingChanges = pending;
-      this.#context.stats.progress.setChangesAfterBatch(pending);
+      this.#context.hooks.notify({ type: 'remaining', changeCount: pending });
     }
     this.#skippedSeq = lastSeq;
     this.#produced.notifyAll();
@@ -358,7 +359,7 @@ export class Pipeline {
 
   /** Starts the diff of a page, and then the download of its missing revisions. */
   #prepareBatch(page: ChangesPage, origin: 'feed' | 'retries'): Batch {
-    const { context, stages, signal } = this.#options;
+    const { context, signal } = this.#options;
     const { changes } = page;
     const started = createDeferred();
     const diff = awaitLater(
@@ -386,15 +387,11 @@ export class Pipeline {
       return this.#recordFinished(page);
     };
     return new Batch({
+      ...this.#batchParts,
       page,
       origin,
       diff,
       fetchJob,
-      context,
-      stages,
-      downloader: this.#downloader,
-      failureRun: this.#failureRun,
-      signal,
       onStart: started.resolve,
       onFinish,
     });
@@ -427,21 +424,13 @@ export class Pipeline {
     diff: DiffResult,
     origin: 'feed' | 'retries',
   ): FetchJob | undefined {
-    const { source, options } = this.#context;
-    const revisions = diff.missing.list();
-    if (revisions.length === 0 || this.#options.isDiffOnly) return undefined;
-    const refresh = source.revisionTrees?.followEdits({
-      options,
-      changes,
-      compare: (documents) => this.#options.stages.diff(documents, this.#signal),
+    if (diff.missing.isEmpty || this.#options.isDiffOnly) return undefined;
+    return this.#transfer.fetch(changes, diff.missing, {
       // An earlier attempt may have listed a retry.
       startSeq: origin === 'feed' ? this.#startSeq : undefined,
       onReplaced: (seq) => this.#shortcuts.compareUpTo(seq),
+      beforeAttachments: (read) => this.#deferLargeUploads(read, diff),
     });
-    if (!refresh) return this.#downloader.enqueue(revisions);
-    return this.#downloader.enqueue(revisions, async (read) =>
-      this.#deferLargeUploads(await refresh(read), diff),
-    );
   }
 
   /** Resolves once all batches so far that have one of these documents are finished. */
@@ -466,13 +455,9 @@ export class Pipeline {
 
   async #recordFinished({ changes, lastSeq }: ChangesPage): Promise<void> {
     const { waiting } = this.#options.stages;
-    const { progress } = this.#context.stats;
     waiting.finishBatch();
     this.#processedSeq = lastSeq;
     await this.#removeSupersededRetries(changes);
-    const ids = changes.map(({ id }) => id);
-    const waitingIds = new Set(ids.filter((id) => waiting.has(id)));
-    progress.finishBatch(ids, waitingIds, waiting.heldDeletionIds());
     this.#consumed.notifyAll();
   }
 
@@ -487,7 +472,7 @@ export class Pipeline {
     if (large.length === 0) return read;
     const undelivered = [...read.undelivered];
     for (const lacking of large) {
-      context.stats.progress.expectFiles(lacking);
+      context.hooks.notify({ type: 'filesExpected', lacking });
       undelivered.push({ reason: 'deferred', ...lacking });
     }
     return withWholeDocuments({ docs: read.docs, undelivered });
@@ -495,9 +480,9 @@ export class Pipeline {
 
   /** Keeps the transfer of deferred documents going, and returns a batch if some have arrived. */
   #pollDeferred({ isAtEnd }: { isAtEnd: boolean }): Batch | undefined {
-    const { context, stages, defersFiles, signal } = this.#options;
+    const { context, stages, defersFiles } = this.#options;
     if (isAtEnd && defersFiles) {
-      context.stats.progress.setChangesAfterBatch(this.#pendingChanges ?? 0);
+      context.hooks.notify({ type: 'remaining', changeCount: this.#pendingChanges ?? 0 });
       this.#deferredTransfer ??= new DeferredTransfer({
         ...this.#options,
         onReady: () => this.#produced.notifyAll(),
@@ -517,16 +502,12 @@ export class Pipeline {
     };
     stages.waiting.startRetry(changes);
     return new Batch({
+      ...this.#batchParts,
       page,
       diff: Promise.resolve(group.diff),
       fetchJob: Promise.resolve(group.fetchJob),
       origin: 'deferred',
       upload: group.upload,
-      context,
-      stages,
-      downloader: this.#downloader,
-      failureRun: this.#failureRun,
-      signal,
       onFinish: () => {
         group.finish();
         return this.#recordFinished(page);

@@ -4,7 +4,7 @@ import { backoffOf } from '../http/backoff.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
 import type { TransferContext } from './context.js';
 import { WaitingDocuments } from './waiting-documents.js';
-import { DocumentWriter, type WriteListener } from './writer.js';
+import { DocumentWriter } from './writer.js';
 
 export interface Stages {
   readonly diff: DiffFunction;
@@ -15,14 +15,12 @@ export interface Stages {
 export interface StageOptions {
   /** Keep retrying failed documents with a backoff, instead of failing the attempt. */
   retriesInBackground?: boolean;
-  onWritten?: WriteListener;
 }
 
 export function createStages(context: TransferContext, options: StageOptions = {}): Stages {
-  const diff = context.target.createDiff(context.stats);
   return {
-    diff,
-    writer: new DocumentWriter(context, diff, options.onWritten),
+    diff: context.target.createDiff(context.stats),
+    writer: new DocumentWriter(context),
     waiting: new WaitingDocuments({
       retriesInBackground: options.retriesInBackground ?? false,
       backoff: backoffOf(context.options, context.log),

@@ -9,12 +9,11 @@
 // Whatever its reason, a deletion in a push also waits for the documents of its own and of earlier
 // batches. An app may rename a file by saving a copy and deleting the original, and the server must
 // always have one of the two.
-import type { LackingFiles } from '../core/progress.js';
 import { RestartRequiredError } from '../core/restarts.js';
 import { MAX_LISTING_DELAY_MS } from '../databases/common/changes-reader.js';
 import { type Backoff, MIN_WORK_DELAY_MS } from '../http/backoff.js';
 import { isDeletion, withLeaves } from '../protocol/revisions.js';
-import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
+import type { Change, Doc, RevisionRef, Seq, LackingFiles } from '../protocol/types.js';
 import { RetryRounds } from './retry-rounds.js';
 
 /**

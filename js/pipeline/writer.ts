@@ -1,14 +1,12 @@
 // Writes documents to the target with `new_edits: false`, which keeps their revisions and
 // histories.
-import type { LackingFiles } from '../core/progress.js';
 import type { WriteFunction, WriteRequest } from '../databases/common/transfer.js';
 import { type Sample, WriteTally } from '../databases/common/write-tally.js';
 import type { Method } from '../pouchdb-internals/members.js';
 import { isWrapped } from '../pouchdb-internals/wrappers.js';
-import type { DiffFunction } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { revisionOf } from '../protocol/revisions.js';
-import type { BulkDocsResult, Doc, RevisionRef } from '../protocol/types.js';
+import type { BulkDocsResult, Doc, RevisionRef, LackingFiles } from '../protocol/types.js';
 import { whenSettled } from '../util/async.js';
 import { isPlainObject } from '../util/clone.js';
 import type { TransferContext } from './context.js';
@@ -21,13 +19,17 @@ export interface WriteResult {
   /** If set, the write has ended early, and `docs` may be incomplete. */
   fatalError: unknown;
   samples: Sample[];
+  /** Revisions that were rejected, but that the target turned out to have already. */
+  present?: RevisionRef[];
 }
 
-/** They are only called while other documents are still to be sent. The result repeats their news. */
+/** The result repeats their news. */
 export interface WriteCallbacks {
-  /** Receives the documents that a response has confirmed. */
+  /** Receives the revisions that each response has confirmed. */
+  onWritten?: (revisions: RevisionRef[]) => void;
+  /** Receives the documents of such a response, but only while others are still to be sent. */
   onConfirmed?: (docs: Doc[]) => void;
-  /** Receives the first document that has used up its tries. */
+  /** Receives the first document that has used up its tries, on the same condition. */
   onFailed?: (failure: BulkDocsResult) => void;
 }
 
@@ -39,19 +41,14 @@ interface Call {
   fatalError: unknown;
 }
 
-/** Receives the revisions that one response of the target has confirmed. */
-export type WriteListener = (revisions: RevisionRef[]) => void;
-
 export class DocumentWriter {
   readonly #context: TransferContext;
   readonly #writeUnwrapped: WriteFunction;
-  readonly #onWritten: WriteListener | undefined;
   #lowPriorityWrite: Promise<void> | undefined;
 
-  constructor(context: TransferContext, diff: DiffFunction, onWritten?: WriteListener) {
+  constructor(context: TransferContext) {
     this.#context = context;
-    this.#onWritten = onWritten;
-    this.#writeUnwrapped = context.target.createWrite(context, diff);
+    this.#writeUnwrapped = context.target.createWrite(context);
   }
 
   /**
@@ -61,9 +58,15 @@ export class DocumentWriter {
    * The documents are divided into requests below the wrappers of `bulkDocs`. Otherwise, a wrapper
    * would transform or encrypt a document again each time that it is retried.
    */
-  async write(
+  write(request: WriteRequest, callbacks: WriteCallbacks): Promise<WriteResult> {
+    const writing = this.#write(request, callbacks);
+    if (request.isLowPriority) this.#lowPriorityWrite = whenSettled(writing);
+    return writing;
+  }
+
+  async #write(
     request: WriteRequest,
-    { onConfirmed, onFailed }: WriteCallbacks = {},
+    { onWritten, onConfirmed, onFailed }: WriteCallbacks,
   ): Promise<WriteResult> {
     const { docs, deletionIds } = request;
     const { target, options, stats } = this.#context;
@@ -73,9 +76,7 @@ export class DocumentWriter {
     const bulkDocs: Method<'bulkDocs'> = async ({ docs: sentDocs }) => {
       const onResponse = (writtenDocs: Doc[]) => {
         stats.recordDocsWritten(writtenDocs.length);
-        const revisions = writtenDocs.map(revisionOf);
-        stats.progress.recordWritten(revisions);
-        this.#onWritten?.(revisions);
+        onWritten?.(writtenDocs.map(revisionOf));
         if (!tally.isComplete) onConfirmed?.(originalsOf(writtenDocs, docs));
       };
       const tally = new WriteTally(sentDocs, { deletionIds, onResponse, onFirstFailure: onFailed });
@@ -99,13 +100,6 @@ export class DocumentWriter {
     } catch (error) {
       return failedWrite(error);
     }
-  }
-
-  /** Like {@link write}, but it may run alongside that. */
-  writeWithLowPriority(request: WriteRequest, callbacks: WriteCallbacks): Promise<WriteResult> {
-    const writing = this.write({ ...request, isLowPriority: true }, callbacks);
-    this.#lowPriorityWrite = whenSettled(writing);
-    return writing;
   }
 
   /** An upload in flight outlasts its attempt, and the next attempt should not send it again. */

@@ -1,4 +1,5 @@
 // Conversions between documents, changes, diffs and lists of revisions.
+import { hash } from '../util/hash.js';
 import { flatMap, groupBy } from '../util/lists.js';
 import { isDesignDocId } from './paths.js';
 import type {
@@ -127,4 +128,9 @@ export function createDictionary<T>(): Record<string, T> {
 /** Approximates CouchDB's default `compressible_types`, whose attachments it stores gzipped. */
 export function isCompressibleType(contentType = ''): boolean {
   return /^text\/|^application\/(javascript|json|xml)\b/.test(contentType);
+}
+
+/** The result is stored in the upload records, so it must not change. */
+export function hashRevision({ id, rev }: RevisionRef): number {
+  return hash(`${rev} ${id}`);
 }

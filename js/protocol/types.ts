@@ -150,3 +150,13 @@ export interface DatabaseInfo {
   /** `q` shards with `n` replicas each. Only CouchDB 2 and later report these. */
   cluster?: { q?: number; n?: number };
 }
+
+/** The attachments of one revision that have to be transferred. */
+export interface LackingFiles {
+  revision: RevisionRef;
+  /** The revision and its ancestors. */
+  history: string[];
+  files: { digest: string | undefined; bytes: number }[];
+  /** Whether the revision counts as a file for the app, rather than as a note. */
+  isLarge: boolean;
+}

@@ -25,16 +25,16 @@ export async function fallBackToBuiltin(
   counters: Counters,
   checkpointWritten: Promise<void> | undefined,
 ): Promise<void> {
-  const { replication, context, status, hooks } = direction;
+  const { replication, context, group } = direction;
   warnOnce(direction);
   context.stats.end();
   replication.setCancelHandler(() => {});
   await checkpointWritten;
 
-  status.onBuiltinFallback();
+  context.hooks.notify({ type: 'handedOver' });
   // `since` has been stored as the checkpoint. PouchDB checks some options with `in`.
   const builtinOptions = withoutUndefined({ ...context.options, since: undefined });
-  const builtin = hooks.startBuiltinReplicator(builtinOptions);
+  const builtin = group.startBuiltinReplicator(builtinOptions);
   forwardEvents(builtin, direction, counters);
   replication.setCancelHandler(() => builtin.cancel());
   if (replication.cancelled) builtin.cancel();
@@ -55,7 +55,7 @@ function forwardEvents(
   direction: Direction,
   counters: Counters,
 ): void {
-  const { replication, status } = direction;
+  const { replication } = direction;
   let earlier: Counters | undefined = counters;
   const withEarlier = <Result extends Counters>(result: Result) =>
     earlier ? addCounters(result, earlier) : result;
@@ -64,7 +64,6 @@ function forwardEvents(
     replication.emit(event, value);
   };
 
-  builtin.on('active', () => status.onTransferStarted());
   for (const event of PLAIN_EVENTS) builtin.on(event, (value: unknown) => emit(event, value));
   builtin.on('change', (info: Counters) => emit('change', withEarlier(info)));
   builtin.on('requestError', (error: { result: Counters }) => {

@@ -1,8 +1,11 @@
 // The state of one direction of a replication that outlives its attempts.
-import { builtinReadSize } from '../core/options.js';
+import type { Attempt } from './attempt.js';
+import type { KnownRevisions } from './known-revisions/known-revisions.js';
+import type { ServerPair } from './server-pair.js';
+import { HookList, type Outcome } from '../pipeline/hooks.js';
+import type { AttemptView, Call, CallDirection, Extension } from './extension.js';
 import type { Database } from '../databases/database.js';
 import { isPlainRemote } from '../databases/open.js';
-import type { RemoteState } from '../pending/remote-state.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import {
@@ -12,21 +15,17 @@ import {
 } from '../pouchdb-internals/members.js';
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
-import type { First } from '../public-types.js';
-import { ActiveTask } from '../status/active-task.js';
-import type { Outcome, StatusReporter } from '../status/status-tracker.js';
+import { ActiveTask } from './active-task.js';
 import { BuiltinLimits } from './builtin-limits.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
 import { FeedGuard } from './checkpoints/feed-guard.js';
 import { OwnCheckpoint } from './checkpoints/own-checkpoint.js';
-import { RestoreDetector } from './checkpoints/restore-detector.js';
 import type { Replication } from './emitters.js';
 import type { FeedDeferral } from './feed-deferral.js';
 import type { PushProgress } from './push-progress.js';
-import type { CatchUpLock, DirectionName } from './tabs/catch-up-lock.js';
 
-/** Connects a direction with the other direction of a `sync`. */
-export interface DirectionHooks {
+/** What a direction needs from its call, and so from the other direction of a `sync`. */
+export interface Group {
   /** Returns the source and the target for the next attempt. */
   chooseDatabases(): [Database, Database];
   /** Returns the ID of the checkpoint documents, given the results of the databases' `id()`. */
@@ -35,12 +34,12 @@ export interface DirectionHooks {
   waitForTurn(): Promise<void>;
   /** Ends the other direction's {@link waitForTurn}. It may be called repeatedly. */
   letOtherDirectionStart(): void;
-  /** Is called if the server's checkpoint is older than expected, so it may have been restored. */
-  onRemoteBehind(): Promise<void>;
+  /** Is called if the server may have been restored. */
+  restartOtherDirection: () => void;
   /** Calls the built-in `PouchDB.replicate` with the databases of this direction. */
   startBuiltinReplicator(options: ReplicateOptions): BuiltinReplication;
-  /** A one-shot replication awaits this before it completes. A rejection fails the attempt. */
-  beforeComplete(signal: AbortSignal): Promise<void>;
+  /** Runs the push again if it has completed before a restore. A rejection fails the attempt. */
+  repeatLostPush(hooks: HookList, signal: AbortSignal): Promise<void>;
   /** Is called when this direction no longer needs the databases. It may be called repeatedly. */
   onStopped(): void;
   /**
@@ -51,105 +50,68 @@ export interface DirectionHooks {
 }
 
 export interface DirectionOptions {
+  /** Until the first attempt, without hooks. */
   context: TransferContext;
-  replication: Replication;
+  call: Call;
+  direction: CallDirection;
+  extensions: Extension[];
   /** `undefined` unless exactly one of the databases is remote. */
-  remoteState: RemoteState | undefined;
-  /** `undefined` unless other tabs can run the same replication. */
-  catchUpLock: CatchUpLock | undefined;
+  pair: ServerPair | undefined;
+  known: KnownRevisions;
   /** Only for a `sync` between a local and a remote database. */
   feedDeferral: FeedDeferral | undefined;
   pushProgress: PushProgress | undefined;
-  status: StatusReporter;
-  hooks: DirectionHooks;
-}
-
-/** The parts that depend on the routes of the two databases. */
-interface DatabaseParts {
-  context: TransferContext;
-  stages: Stages;
-  restoreDetector: RestoreDetector;
+  group: Group;
 }
 
 export class Direction {
   readonly replication: Replication;
-  readonly remoteState: RemoteState | undefined;
-  readonly catchUpLock: CatchUpLock | undefined;
+  readonly pair: ServerPair | undefined;
+  readonly known: KnownRevisions;
   readonly feedDeferral: FeedDeferral | undefined;
   readonly pushProgress: PushProgress | undefined;
-  readonly status: StatusReporter;
-  readonly hooks: DirectionHooks;
+  readonly group: Group;
   /** `undefined` unless the replication has a filter. */
   readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
   readonly builtinLimits: BuiltinLimits;
-  #parts: DatabaseParts;
+  readonly #options: DirectionOptions;
+  #context: TransferContext;
+  #stages: Stages;
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
   #latestFeedGuard: FeedGuard | undefined;
-  #hasEmittedFirst = false;
 
   constructor(parts: DirectionOptions) {
-    const { context } = parts;
-    const { source, options } = context;
-    this.replication = parts.replication;
-    this.remoteState = parts.remoteState;
-    this.catchUpLock = parts.catchUpLock;
+    const { source, options } = parts.context;
+    this.#options = parts;
+    this.replication = parts.direction.replication;
+    this.pair = parts.pair;
+    this.known = parts.known;
     this.feedDeferral = parts.feedDeferral;
     this.pushProgress = parts.pushProgress;
-    this.status = parts.status;
-    this.hooks = parts.hooks;
-    this.#parts = this.#createParts(context);
+    this.group = parts.group;
+    this.#context = parts.context;
+    this.#stages = createStagesFor(parts.context);
     this.ownCheckpoint = options.filter ? new OwnCheckpoint() : undefined;
     this.activeTask = new ActiveTask(source, isLive(options));
-    this.builtinLimits = new BuiltinLimits(() => this.context);
+    this.builtinLimits = new BuiltinLimits(() => this.#context);
     this.#unsavedSince = options.since;
   }
 
+  /** That of the latest attempt. An attempt keeps its own, because it may outlast its end. */
   get context(): TransferContext {
-    return this.#parts.context;
+    return this.#context;
   }
 
+  /** They are replaced if a database changes its route. */
   get stages(): Stages {
-    return this.#parts.stages;
-  }
-
-  get restoreDetector(): RestoreDetector {
-    return this.#parts.restoreDetector;
-  }
-
-  /** Call this before each attempt. */
-  chooseDatabases(): void {
-    const [source, target] = this.hooks.chooseDatabases();
-    const hasChanged = source !== this.context.source || target !== this.context.target;
-    const context = {
-      ...this.context,
-      source,
-      target,
-      hasBuiltinLimits: this.builtinLimits.isActive,
-    };
-    this.#parts = hasChanged ? this.#createParts(context) : { ...this.#parts, context };
-  }
-
-  #createParts(context: TransferContext): DatabaseParts {
-    const { source, target, options, stats } = context;
-    const plainRemote = [source, target].find(isPlainRemote);
-    if (plainRemote) stats.recordEngineFallback(plainRemote.reason);
-    const stages = createStages(context, {
-      retriesInBackground: isLive(options) && Boolean(options.retry),
-      onWritten: (revisions) => this.status.onPresent(revisions),
-    });
-    const restoreDetector = new RestoreDetector(target, builtinReadSize(options.batch_size));
-    return { context, stages, restoreDetector };
+    return this.#stages;
   }
 
   get isPush(): boolean {
-    return this.context.target.isRemote;
-  }
-
-  get name(): DirectionName {
-    return this.isPush ? 'push' : 'pull';
+    return this.#context.target.isRemote;
   }
 
   /** Whether the app has passed `since`, and it has not been stored as the checkpoint yet. */
@@ -157,20 +119,36 @@ export class Direction {
     return this.#unsavedSince !== undefined;
   }
 
-  /** The `first` option of a pull, until its event has been emitted. */
-  get pendingFirst(): First | undefined {
-    return this.isPush || this.#hasEmittedFirst ? undefined : this.context.pluginOptions.first;
-  }
-
-  emitFirst(ids: string[]): void {
-    this.#hasEmittedFirst = true;
-    this.replication.emit('first', { ids });
+  /** Chooses the databases of a new attempt, and attaches the extensions to it. */
+  prepare(attempt: Attempt): void {
+    const { call, direction, extensions, pair, known } = this.#options;
+    const [source, target] = this.group.chooseDatabases();
+    const hasChanged = source !== this.#context.source || target !== this.#context.target;
+    const hasBuiltinLimits = this.builtinLimits.isActive;
+    const context = { ...this.#context, source, target, hasBuiltinLimits };
+    if (hasChanged) this.#stages = createStagesFor(context);
+    if (attempt.isRetry) pair?.forgetId();
+    const view: AttemptView = {
+      call,
+      direction,
+      context,
+      pair,
+      waiting: this.#stages.waiting,
+      isRetry: attempt.isRetry,
+      signal: attempt.signal,
+      restart: (reason) => attempt.restart('requested', reason),
+      reportRestore: () => known.recordRestore(),
+      startPushNow: () => this.feedDeferral?.end(),
+    };
+    const attached = extensions.flatMap((extension) => extension.attach(view) ?? []);
+    this.#context = { ...context, hooks: new HookList([known.recordPulls(context), ...attached]) };
   }
 
   /** Emits the last event: at once as in PouchDB, unless local writes are pending. */
   end(outcome: Outcome): void {
     const emit = () => this.replication.end(outcome.event, outcome.value);
-    const writing = this.hooks.beforeEnd(outcome);
+    this.#context.hooks.notify({ type: 'ended', outcome });
+    const writing = this.group.beforeEnd(outcome);
     if (writing) void writing.then(emit);
     else emit();
   }
@@ -211,4 +189,11 @@ export class Direction {
     this.#wasSeqUnstable = !isStable;
     return hasBecomeStable;
   }
+}
+
+function createStagesFor(context: TransferContext): Stages {
+  const { source, target, options, stats } = context;
+  const plainRemote = [source, target].find(isPlainRemote);
+  if (plainRemote) stats.recordEngineFallback(plainRemote.reason);
+  return createStages(context, { retriesInBackground: isLive(options) && Boolean(options.retry) });
 }

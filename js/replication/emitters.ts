@@ -12,7 +12,6 @@ import type {
 import type { BulkDocsResult, Seq } from '../protocol/types.js';
 import { getProperty, isRecord } from '../util/guards.js';
 import { callListener, type Listener } from '../util/listeners.js';
-import type { DirectionName } from './tabs/catch-up-lock.js';
 
 /** The counters of PouchDB's replication results. They start again after a failure. */
 export interface Counters {
@@ -22,6 +21,8 @@ export interface Counters {
   errors: BulkDocsResult[];
   last_seq: Seq;
 }
+
+export type DirectionName = 'pull' | 'push';
 
 type Thenable = Pick<Promise<unknown>, 'then' | 'catch'>;
 
@@ -196,7 +197,6 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
     #forwardEvents(direction: DirectionName, otherDirection: DirectionName): void {
       const replication = this[direction];
       forwardWrites(replication, this, direction);
-      replication.on('first', (info: unknown) => this.emit('first', info));
       replication.on('active', () => {
         this.#activities[direction] = { type: 'active' };
         this.#emitActive(direction);

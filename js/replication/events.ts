@@ -1,11 +1,11 @@
 // Emits the events of one direction of a replication as PouchDB's replicator does, in its order, and
 // keeps their counters. See `replicate` in pouchdb-replication.
+import type { HookEvent } from '../pipeline/hooks.js';
 import { inspectError, isDenial } from '../core/errors.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
 import { isNetworkError, markAsNetworkError } from '../http/error-classes.js';
 import type { WriteResult } from '../pipeline/writer.js';
 import type { BulkDocsResult, Doc, Seq } from '../protocol/types.js';
-import type { StatusReporter } from '../status/status-tracker.js';
 import { isRecord } from '../util/guards.js';
 import { type Counters, createCounters, type Replication } from './emitters.js';
 
@@ -16,7 +16,8 @@ export interface ReplicationResult extends Counters {
 
 export interface EventsOptions {
   replication: Replication;
-  status: StatusReporter;
+  /** Passes an event to the hooks of the latest attempt. */
+  notify: (event: HookEvent) => void;
   /** Returns the number of deferred documents that are not among `docs`. */
   countDeferredBesides: (docs: Doc[]) => number;
   /** Is called for each `active`, and for each `paused` without an error. */
@@ -41,7 +42,7 @@ export class ReplicationEvents {
   #state: 'pending' | 'active' | 'stopped' = 'pending';
   /** The app has been told of requests that are being retried, and not yet of their end. */
   #isFailing = false;
-  /** The error of a failing document that the status shows. */
+  /** The error of a failing document that the hooks were told of. */
   #documentError: unknown;
   /** A document's failure is reported both during its write and afterwards. */
   #lastDocumentFailure: unknown;
@@ -169,12 +170,13 @@ export class ReplicationEvents {
   setDocumentError(error: unknown): void {
     if (error === this.#documentError) return;
     this.#documentError = error;
-    this.#options.status.setDocumentError(error === undefined ? null : this.#toPublicError(error));
+    const publicError = error === undefined ? null : this.#toPublicError(error);
+    this.#options.notify({ type: 'documentFailing', error: publicError });
   }
 
   /** Reports requests that are still being retried after several seconds. */
   reportFailing(error: unknown): void {
-    this.#options.status.setFailing(this.#toPublicError(error));
+    this.#options.notify({ type: 'requestsFailing', error: this.#toPublicError(error) });
     if (this.#isFailing || this.#state === 'stopped') return;
     this.#isFailing = true;
     this.#emitPausedWith(error);

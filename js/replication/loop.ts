@@ -1,39 +1,33 @@
 // The replication loop of one attempt: read, diff, fetch, write and checkpoint, one batch after the
 // other. The pipeline runs the first three steps ahead, so the loop usually only waits for writes.
-import { isDenial, throwIfSet } from '../core/errors.js';
+import type { UnconfirmedRevisions } from './known-revisions/unconfirmed-revisions.js';
+import type { TransferContext } from '../pipeline/context.js';
+import type { Advance } from '../pipeline/hooks.js';
+import { throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import { RestartRequiredError } from '../core/restarts.js';
-import type { ChangesPage } from '../databases/common/changes-reader.js';
-import { isLocal } from '../databases/open.js';
-import type { PullTracker } from '../pending/pull-tracker.js';
-import type { PushTracker } from '../pending/push-tracker.js';
-import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
+import type { Batch } from '../pipeline/batch.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import type { WaitingDocuments } from '../pipeline/waiting-documents.js';
-import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
+import { copyIfPlain, failedWrite, type WriteResult } from '../pipeline/writer.js';
 import { isLive } from '../pouchdb-internals/members.js';
 import type { DiffResult } from '../protocol/diff-result.js';
-import { leavesOfAll } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Doc, Seq } from '../protocol/types.js';
+import type { Doc, Seq } from '../protocol/types.js';
 import { awaitLater, throwIfAborted } from '../util/async.js';
 import type { Attempt, Step } from './attempt.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
 import type { Direction } from './direction.js';
 import type { ReplicationEvents } from './events.js';
-import type { PullRecorder } from './pull-memory.js';
-
-const MIN_BACKLOG_CHANGES = 200;
 
 /** What start.ts has prepared. */
 export interface LoopParts {
-  /** The sequence of the checkpoint. */
+  checkpointSeq: Seq;
+  /** Where the pipeline has started to read the feed. */
   since: Seq;
   pipeline: Pipeline;
   checkpointer: Checkpointer;
-  rememberPull: PullRecorder | undefined;
-  push: PushTracker | undefined;
-  pull: PullTracker | undefined;
+  unconfirmed: UnconfirmedRevisions;
 }
 
 export interface LoopOptions extends LoopParts {
@@ -43,17 +37,17 @@ export interface LoopOptions extends LoopParts {
 }
 
 export class Loop {
-  readonly since: Seq;
-  readonly #push: PushTracker | undefined;
-  readonly #pull: PullTracker | undefined;
-  readonly #rememberPull: PullRecorder | undefined;
+  readonly #context: TransferContext;
   readonly #direction: Direction;
   readonly #attempt: Attempt;
   readonly #events: ReplicationEvents;
   readonly #pipeline: Pipeline;
   readonly #checkpointer: Checkpointer;
+  readonly #unconfirmed: UnconfirmedRevisions;
   readonly #waiting: WaitingDocuments;
   readonly #isLive: boolean;
+  /** Every change up to here is written, denied or waiting. */
+  #position: Seq;
   #batchCount = 0;
   /** Whether the target has accepted a document of the current batch. */
   #hasBatchWritten = false;
@@ -62,18 +56,17 @@ export class Loop {
   #pushCheckpoint: Promise<void> | undefined;
 
   constructor(options: LoopOptions) {
-    this.since = options.since;
-    this.#push = options.push;
-    this.#pull = options.pull;
-    this.#rememberPull = options.rememberPull;
+    this.#context = options.direction.context;
     this.#direction = options.direction;
     this.#attempt = options.attempt;
     this.#events = options.events;
     this.#pipeline = options.pipeline;
     this.#checkpointer = options.checkpointer;
+    this.#unconfirmed = options.unconfirmed;
+    this.#position = options.since;
     this.#waiting = options.direction.stages.waiting;
     this.#isLive = isLive(options.direction.context.options);
-    options.events.setLastSeq(options.since);
+    options.events.setLastSeq(options.checkpointSeq);
   }
 
   /**
@@ -83,6 +76,8 @@ export class Loop {
    */
   async run(): Promise<void> {
     const events = this.#events;
+    const { hooks } = this.#context;
+    const { signal } = this.#attempt;
     while (this.#isLive || !this.#hasReachedEnd) {
       this.#enter('reading');
       const batch = await this.#read();
@@ -112,9 +107,11 @@ export class Loop {
     }
 
     this.#enter('completing');
+    await this.#direction.group.repeatLostPush(hooks, signal);
+    throwIfAborted(signal);
     events.reportIdle();
-    throwIfAborted(this.#attempt.signal);
-    await this.#direction.hooks.beforeComplete(this.#attempt.signal);
+    throwIfAborted(signal);
+    await hooks.run((each) => each.beforeComplete?.());
   }
 
   get hasReachedEnd(): boolean {
@@ -134,18 +131,6 @@ export class Loop {
   /** Whether at least one full batch of PouchDB was read. */
   get hasBacklog(): boolean {
     return this.#pipeline.changeCount >= BUILTIN_BATCH_SIZE;
-  }
-
-  get pushedSeq(): number | undefined {
-    return this.#push?.position;
-  }
-
-  markRestored(): void {
-    this.#push?.markStale();
-  }
-
-  flushCheckpoint(): Promise<void> {
-    return this.#checkpointer.flushUncovered();
   }
 
   /** Ends all backoffs, and checks the feed for changes at once. */
@@ -174,9 +159,9 @@ export class Loop {
   // Reading
 
   async #read(): Promise<Batch> {
-    const { progress } = this.#direction.context.stats;
+    const { hooks } = this.#context;
     if (this.#waiting.hasDeferred) {
-      this.#direction.status.onTransferStarted();
+      hooks.notify({ type: 'transferring' });
       this.#events.reportActive();
       this.#reportFailedDocument();
     }
@@ -188,10 +173,8 @@ export class Loop {
     });
     this.#batchCount += 1;
     this.#hasBatchWritten = false;
-    const { page, origin } = batch;
-    if (origin === 'feed') this.#pull?.recordPage(page);
-    if (page.changes.length >= MIN_BACKLOG_CHANGES) await this.#startBacklog();
-    if (origin === 'feed') progress.startBatch(page.changes, await this.#countChangesAfter(page));
+    throwIfAborted(this.#attempt.signal);
+    await hooks.run((each) => each.beforeBatch?.(batch));
     return batch;
   }
 
@@ -207,41 +190,26 @@ export class Loop {
     if (isStillIdle) this.#events.reportIdle(error);
   }
 
-  async #startBacklog(): Promise<void> {
-    const { catchUpLock, isPush } = this.#direction;
-    if (!catchUpLock || isPush || (await catchUpLock.startBacklog())) return;
-    this.#attempt.restart('requested', 'another tab is catching up');
-    throwIfAborted(this.#attempt.signal);
-  }
-
   async #skipChanges(seq: Seq): Promise<void> {
-    await this.#advance(seq, []);
-    this.#direction.status.onAdvanced();
+    const stableSeq = await this.#scheduleCheckpoint(seq);
+    await this.#advance({ changes: [], seq: stableSeq, isCaughtUp: false });
     this.#reportIdlePush();
     // A backlog may end with changes that are filtered out.
-    if (this.#hasReachedEnd) await this.#finishCatchingUp();
+    if (this.#hasReachedEnd) await this.#context.hooks.run((each) => each.afterCatchUp?.());
   }
 
   #reportIdlePush(): void {
-    if (this.pushedSeq === undefined || !this.#hasReachedEnd) return;
-    this.#direction.pushProgress?.markIdle(this.pushedSeq, this.#checkpointer);
-  }
-
-  async #countChangesAfter({ isEnd, pending, lastSeq }: ChangesPage): Promise<number | null> {
-    const { source } = this.#direction.context;
-    if (isEnd) return 0;
-    if (pending !== null || !isLocal(source)) return pending;
-    const estimate = (await source.updateSeq()) - seqNumber(lastSeq);
-    return estimate >= 0 ? estimate : null;
+    const { isPush, pushProgress } = this.#direction;
+    if (isPush && this.#hasReachedEnd)
+      pushProgress?.markIdle(seqNumber(this.#position), this.#checkpointer);
   }
 
   // Diffing and fetching
 
   async #diff(batch: Batch): Promise<DiffResult> {
-    const { context, builtinLimits, isPush, pushProgress } = this.#direction;
-    const { source, target, stats } = context;
+    const { builtinLimits, isPush, pushProgress } = this.#direction;
+    const { source, target, hooks } = this.#context;
     const { signal } = this.#attempt;
-    const { changes } = batch.page;
     throwIfAborted(signal);
     builtinLimits.recordBatchStart();
     this.#reportFailedDocument();
@@ -249,19 +217,13 @@ export class Loop {
     target.assertOpen();
     if (isPush) pushProgress?.markActive();
     const diff = await batch.diff();
-    const isInitialFeed = batch.origin === 'feed' && !this.#hasReachedEnd;
-    if (this.#pull && isInitialFeed) this.#rememberPull?.(diff.missing.list(), this.#pull.page);
-    stats.progress.recordDiff(changes, diff.missing, diff.failed);
-    if (!diff.missing.isEmpty && !signal.aborted) {
-      this.#direction.status.onTransferStarted();
+    throwIfAborted(signal);
+    if (!diff.missing.isEmpty) {
+      hooks.notify({ type: 'transferring' });
       // Whether an upload was purged can only be told from the number of purges before it.
       target.prefetchInfo();
     }
-    await (this.#push ?? this.#pull)?.recordDiff(changes, diff);
-    if (isPush && diff.failed.length === 0 && !signal.aborted) {
-      const present = leavesOfAll(changes).filter((leaf) => !diff.missing.has(leaf));
-      this.#direction.status.onPresent(present);
-    }
+    await hooks.run((each) => each.afterDiff?.(batch.page.changes, diff));
     throwIfAborted(signal);
     return diff;
   }
@@ -276,64 +238,57 @@ export class Loop {
   /** Reports what was written even if the write fails, and then ends the attempt. */
   async #write(batch: Batch, docs: Doc[], { hasMore }: { hasMore: boolean }): Promise<void> {
     const attempt = this.#attempt;
-    const { isPush } = this.#direction;
     const reportedDocs = new Set<Doc>();
-    const onConfirmed = (confirmedDocs: Doc[]) => {
-      for (const doc of confirmedDocs) reportedDocs.add(doc);
-      // Listeners may change the documents, whose revisions are recorded after the write.
-      if (!attempt.signal.aborted) this.#events.reportConfirmed(confirmedDocs.map(copyIfPlain));
-    };
-    const onFailed = (error: unknown) => {
-      if (!attempt.signal.aborted) this.#events.reportDocumentFailure(error);
-    };
-    const result = await this.#store(batch, docs, hasMore, isPush ? { onConfirmed, onFailed } : {});
-    throwIfAborted(attempt.signal);
+    const result = await this.#writeDocs(batch, docs, reportedDocs);
+    this.#hasBatchWritten ||=
+      result.docs.length > result.results.filter(({ error }) => error).length;
+    this.#unconfirmed.addSamples(result.samples);
+    // `last_seq` cannot advance in the middle of a batch, but a restore has to be detectable.
+    if (hasMore) this.#checkpointer.touch();
+    let error = result.fatalError;
+    await this.#context.hooks
+      .run((each) => each.afterWrite?.(result))
+      .catch((hookError: unknown) => (error ??= hookError));
+    if (error) await this.#failAfterWrite(error);
 
-    const { fatalError: error } = result;
-    if (error && !attempt.postponedEnd) {
-      // Other requests would not change the outcome of a local write.
-      if (isPush) await attempt.fail(error);
-      else attempt.end({ type: 'failed', error });
-    }
     throwIfAborted(attempt.signal);
     const endType = attempt.postponedEnd?.type;
     const coversBatch = !hasMore && this.#waiting.isEmpty && !error && endType !== 'failed';
+    const unreportedDocs = result.docs.filter((doc) => !reportedDocs.has(doc));
     this.#showDocumentError();
     this.#events.reportWrite(
-      { ...result, docs: result.docs.filter((doc) => !reportedDocs.has(doc)) },
+      { ...result, docs: unreportedDocs, fatalError: error },
       { lastSeq: coversBatch ? batch.page.lastSeq : undefined, restarts: endType === 'restart' },
     );
   }
 
-  async #store(
-    batch: Batch,
-    docs: Doc[],
-    hasMore: boolean,
-    callbacks: Parameters<Batch['write']>[1],
-  ): Promise<BatchWriteResult> {
-    const { feedDeferral, isPush, context, catchUpLock, name } = this.#direction;
-    if (!isPush) {
-      await feedDeferral?.yieldToPush();
-      await this.#pull?.recordDownload(docs);
-    }
-    const checkQuorum = this.#push?.prepareQuorumCheck();
+  /** Never rejects. An upload may take long, so its parts are reported and added to `reportedDocs`. */
+  async #writeDocs(batch: Batch, docs: Doc[], reportedDocs: Set<Doc>): Promise<WriteResult> {
+    const { isPush, feedDeferral } = this.#direction;
+    const { signal } = this.#attempt;
+    const onConfirmed = (confirmedDocs: Doc[]) => {
+      for (const doc of confirmedDocs) reportedDocs.add(doc);
+      // Listeners may change the documents, whose revisions the hooks get after the write.
+      if (!signal.aborted) this.#events.reportConfirmed(confirmedDocs.map(copyIfPlain));
+    };
+    const onFailed = (error: unknown) => {
+      if (!signal.aborted) this.#events.reportDocumentFailure(error);
+    };
+    if (!isPush) await feedDeferral?.yieldToPush();
     const startedAt = performance.now();
-    throwIfAborted(this.#attempt.signal);
-    const result: BatchWriteResult = await batch.write(docs, callbacks).catch(failedWrite);
-    context.stats.recordWait('write', startedAt);
-    this.#hasBatchWritten ||=
-      result.docs.length > result.results.filter(({ error }) => error).length;
-    this.#checkpointer.addSamples(result.samples);
-    if (result.results.some(isDenial)) catchUpLock?.markDenied(name);
-    // `last_seq` cannot advance in the middle of a batch, but a restore has to be detectable.
-    if (hasMore) this.#checkpointer.touch();
-    try {
-      await checkQuorum?.();
-      await this.#push?.recordWrite(result);
-      return result;
-    } catch (error) {
-      return { ...result, fatalError: result.fatalError ?? error };
-    }
+    const result = await batch
+      .write(docs, isPush ? { onConfirmed, onFailed } : {})
+      .catch(failedWrite);
+    this.#context.stats.recordWait('write', startedAt);
+    return result;
+  }
+
+  async #failAfterWrite(error: unknown): Promise<void> {
+    const attempt = this.#attempt;
+    if (attempt.signal.aborted || attempt.postponedEnd) return;
+    // A restart with other requests would not change the outcome of a local write.
+    if (this.#direction.isPush) await attempt.fail(error);
+    else attempt.end({ type: 'failed', error });
   }
 
   // Checkpointing
@@ -346,23 +301,20 @@ export class Loop {
     const presentChanges = await batch.finish();
     throwIfAborted(signal);
 
-    this.#checkpointer.addSourceChanges(changes);
-    this.#checkpointer.addSamples(leavesOfAll(presentChanges));
+    this.#unconfirmed.addBatch(changes, presentChanges);
     // A retry that has failed again, or an edit that has to wait, leaves nothing for a checkpoint.
     const isEdit = this.#hasReachedEnd && presentChanges.length === 0;
     const mayBeFutile = batch.origin !== 'feed' || isEdit;
     const isFutile = mayBeFutile && !this.#hasBatchWritten && !this.#waiting.isEmpty;
-    if (isFutile) await this.#push?.advance(changes, undefined);
-    else await this.#advance(lastSeq, changes);
+    const seq = isFutile ? undefined : await this.#scheduleCheckpoint(lastSeq);
     const isCaughtUp = isEnd || (this.#hasReachedEnd && !pending);
-    if (isCaughtUp) this.#push?.markCaughtUp();
-    const confirmation = isCaughtUp ? this.#pull?.confirmWrites() : undefined;
+    await this.#advance({ changes, seq, isCaughtUp });
+
     const pushWait = isEnd && !isPush ? awaitLater(this.#waitForPush()) : undefined;
     const awaitsCheckpoint = isEnd && !this.#continuesDuringCheckpoint;
     if (awaitsCheckpoint || this.#mustAwaitCheckpoint) await this.#flushCheckpoint();
-    await confirmation;
     await pushWait;
-    if (isCaughtUp) await this.#finishCatchingUp();
+    if (isCaughtUp) await this.#context.hooks.run((each) => each.afterCatchUp?.());
     if (isEnd) {
       this.#checkpointer.markCaughtUp();
       if (!this.#isLive) throwIfSet(this.#checkpointer.localSourceError);
@@ -381,17 +333,17 @@ export class Loop {
 
   /** A checkpoint that cannot advance must not delay the documents which it waits for. */
   async #flushCheckpoint(): Promise<void> {
-    const isAwaited = this.#waiting.isEmpty || Boolean(this.#direction.context.hasBuiltinLimits);
+    const isAwaited = this.#waiting.isEmpty || Boolean(this.#context.hasBuiltinLimits);
     const flushing = awaitLater(this.#checkpointer.flush({ isAwaited }));
     if (isAwaited) await flushing;
   }
 
   /** Keeps a pull from pausing while the push is still reading past the pulled documents. */
   async #waitForPush(): Promise<void> {
-    const { context, feedDeferral, pushProgress } = this.#direction;
+    const { feedDeferral, pushProgress } = this.#direction;
     feedDeferral?.end();
     await feedDeferral?.yieldToPush();
-    if (!pushProgress || context.stats.docsWritten === 0) return;
+    if (!pushProgress || this.#context.stats.docsWritten === 0) return;
     await pushProgress.waitUntilCurrent(this.#attempt.signal);
     this.#pushCheckpoint = pushProgress.flushEchoes();
   }
@@ -401,32 +353,25 @@ export class Loop {
    * batches of a backlog may share one.
    */
   get #mustAwaitCheckpoint(): boolean {
-    const { source, target, hasBuiltinLimits } = this.#direction.context;
+    const { source, target, hasBuiltinLimits } = this.#context;
     if (this.#hasReachedEnd || hasBuiltinLimits) return true;
     if (source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
     return this.#hasBatchWritten && target.mayHavePurges;
   }
 
-  async #finishCatchingUp(): Promise<void> {
-    const { catchUpLock, name } = this.#direction;
-    if (!catchUpLock?.isCatchingUp(name) || this.#waiting.hasDeferred) return;
-    const isAwaited = !this.#continuesDuringCheckpoint;
-    const finish = async () => {
-      await this.#checkpointer.flush({ isAwaited });
-      if (!this.#attempt.signal.aborted) catchUpLock.markCaughtUp(name);
-    };
-    const finishing = awaitLater(finish());
-    if (isAwaited) await finishing;
+  async #advance(advance: Advance): Promise<void> {
+    await this.#context.hooks.run((each) => each.afterAdvance?.(advance));
+    this.#position = advance.seq ?? this.#position;
   }
 
   /**
-   * Records that every change up to `seq` is written, denied, waiting, or postponed as an echo.
+   * Call this once every change up to `seq` is written, denied, waiting, or postponed as an echo.
    *
-   * @param changes - The changes that were processed since the last call.
+   * @returns The latest sequence up to `seq` before which no further change can appear, if any.
    */
-  async #advance(seq: Seq, changes: Change[]): Promise<void> {
-    const { source } = this.#direction.context;
+  async #scheduleCheckpoint(seq: Seq): Promise<Seq | undefined> {
+    const { source } = this.#context;
     const waiting = this.#waiting;
     if (waiting.shouldRepeatDenied) throw new RestartRequiredError('deniedOutOfOrder');
     const isBlocked = !waiting.isEmpty;
@@ -444,6 +389,6 @@ export class Loop {
     } else {
       this.#checkpointer.save(stableSeq);
     }
-    await this.#push?.advance(changes, stableSeq);
+    return stableSeq;
   }
 }

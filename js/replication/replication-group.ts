@@ -1,71 +1,53 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
-// databases, the knowledge about the server, and the status.
+// databases, and what the server is known to have.
+import { KnownRevisions } from './known-revisions/known-revisions.js';
+import { ServerPair } from './server-pair.js';
+import { HookList, type Outcome } from '../pipeline/hooks.js';
+import { type Call, type CallDirection, type Extension, pushOf } from './extension.js';
 import { Log } from '../core/log.js';
 import { stallTimeoutOf } from '../core/options.js';
 import type { RestartReason } from '../core/restarts.js';
-import type { StatsCollector } from '../core/stats.js';
 import type { Database } from '../databases/database.js';
 import { isLocal, openDatabase, usableDatabaseOf } from '../databases/open.js';
-import { RemoteState } from '../pending/remote-state.js';
 import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';
 import {
   type BuiltinReplicate,
   detectBuild,
-  type EventEmitter,
   isLive,
   type PouchConstructor,
   type PouchInstance,
-  type ReplicateOptions,
 } from '../pouchdb-internals/members.js';
 import { computeReplicationId } from '../pouchdb-internals/replication-id.js';
 import { isRelativeSeq } from '../protocol/sequences.js';
-import type { Options } from '../public-types.js';
-import type { StatusStore } from '../status/status-store.js';
-import { type Outcome, StatusTracker } from '../status/status-tracker.js';
-import { createDeferred, onAbort, throwIfAborted, whenSettled } from '../util/async.js';
+import { createDeferred, onAbort, whenSettled } from '../util/async.js';
 import { redactedUrl } from '../util/url.js';
-import type { DirectionHooks } from './direction.js';
+import type { Group } from './direction.js';
 import type { Replication } from './emitters.js';
 import { FeedDeferral } from './feed-deferral.js';
 import { PushProgress } from './push-progress.js';
 import { Replicator } from './replicator.js';
-import type { CatchUpLock, DirectionName } from './tabs/catch-up-lock.js';
-import { createCatchUpLock } from './tabs/tab-coordination.js';
 
 /** The adapter registries of the PouchDB modules for which the warning below has been logged. */
 const warnedModules = new WeakSet<object>();
 
-export interface DirectionParams {
-  source: PouchInstance;
-  target: PouchInstance;
-  options: ReplicateOptions;
-  stats: StatsCollector;
-  replication: Replication;
-}
-
 export interface StartParams {
   PouchDB: PouchConstructor;
   builtinReplicate: BuiltinReplicate;
-  /** The plugin's options. */
-  pluginOptions: Options;
-  /** A `sync` has a second direction, with the same databases in reverse. */
-  directions: [DirectionParams] | [DirectionParams, DirectionParams];
-  /** The object that the app holds. */
-  emitter: EventEmitter;
-  statusStore: StatusStore;
+  call: Call;
+  extensions: Extension[];
   /** Runs a completed direction of a `sync` again, without `retry`. */
-  repeat?: (direction: DirectionParams) => Replication;
+  repeat?: (direction: CallDirection) => Replication;
 }
 
 export async function startReplication(params: StartParams): Promise<void> {
-  const { PouchDB, pluginOptions } = params;
-  const [{ source, target, stats }] = params.directions;
-  detectBuild(PouchDB);
+  const { directions, pluginOptions } = params.call;
+  const [{ source, target, stats }] = directions;
+  detectBuild(params.PouchDB);
   const log = new Log(pluginOptions.logger).child(redactedUrl(target._remote ? target : source));
   const stallTimeout = stallTimeoutOf(
     pluginOptions,
-    params.directions.map(({ options }) => options.timeout),
+    directions.map(({ options }) => options.timeout),
   );
   const options = { stats, log, pluginOptions: { ...pluginOptions, stallTimeout } };
   const openingFirst = openDatabase(source, options);
@@ -98,49 +80,40 @@ class ReplicationGroup {
   /** The same two, on the routes that the next attempt takes. */
   #usableDatabases: [Database, Database];
   readonly #log: Log;
-  readonly #remoteState: RemoteState | undefined;
+  readonly #pair: ServerPair | undefined;
+  readonly #known: KnownRevisions;
   /** The direction that uploads to a server, if there is one. */
-  readonly #push: DirectionParams | undefined;
-  readonly #status: StatusTracker;
-  readonly #catchUpLock: CatchUpLock | undefined;
+  readonly #push: CallDirection | undefined;
   readonly #feedDeferral: FeedDeferral | undefined;
   readonly #pushProgress: PushProgress | undefined;
-  readonly #replicators = new Map<DirectionParams, Replicator>();
-  readonly #runningDirections: Set<DirectionParams>;
+  readonly #replicators = new Map<CallDirection, Replicator>();
+  readonly #runningDirections: Set<CallDirection>;
+  /** The directions that have started, and have not got to their last event. */
+  #unendedCount = 0;
   /** The number of restores that were known when the push completed, if it has. */
   #restoreCountAtPush = Infinity;
   #stopWatchingConnectivity: (() => void) | undefined;
 
   constructor(params: StartParams, databases: [Database, Database], log: Log) {
-    const { directions, emitter, statusStore, pluginOptions } = params;
-    const push = directions.find(({ target }) => target._remote);
+    const { directions } = params.call;
+    const push = pushOf(params.call);
     this.#params = params;
     this.#databases = databases;
     this.#usableDatabases = databases;
     this.#log = log;
-    this.#remoteState = RemoteState.between(...databases);
+    this.#pair = ServerPair.between(...databases);
+    this.#known = new KnownRevisions(this.#pair);
     this.#push = push;
     this.#runningDirections = new Set(directions);
-    this.#status = new StatusTracker({
-      emitter,
-      store: statusStore,
-      directions,
-      push,
-      getPushAttempt: () => push && this.#replicators.get(push)?.attempt,
-      remoteState: this.#remoteState,
-      listServers: () => this.#usableDatabases.flatMap(({ liveness }) => liveness ?? []),
-      pluginOptions,
-    });
-    this.#catchUpLock = this.#remoteState && this.#createCatchUpLock(this.#remoteState);
     const pull = directions.find((direction) => direction !== push);
-    if (this.#remoteState && push && pull) {
-      this.#feedDeferral = new FeedDeferral(this.#remoteState.local, pull.stats);
-      this.#pushProgress = new PushProgress(this.#remoteState.local);
+    if (this.#pair && push && pull) {
+      this.#feedDeferral = new FeedDeferral(this.#pair.local, pull.stats);
+      this.#pushProgress = new PushProgress(this.#pair.local);
     }
   }
 
   start(): void {
-    const { directions } = this.#params;
+    const { directions } = this.#params.call;
     if (directions.some(({ options }) => isLive(options) || options.retry)) {
       this.#stopWatchingConnectivity = onConnectivityChange((change) =>
         this.#onConnectivityChange(change),
@@ -155,91 +128,64 @@ class ReplicationGroup {
         continue;
       }
       const started = createDeferred();
-      this.#startDirection(
-        direction,
-        this.#createHooks(direction, previousStarted, started.resolve),
-      );
+      this.#startDirection(direction, this.#groupOf(direction, previousStarted, started.resolve));
       previousStarted = started.promise;
     }
   }
 
-  #createCatchUpLock(remoteState: RemoteState): CatchUpLock | undefined {
-    const directions = this.#params.directions.filter(({ replication }) => !replication.cancelled);
-    return createCatchUpLock({
-      remoteState,
-      directions: directions.map((direction) => ({ ...direction, name: this.#nameOf(direction) })),
-      getProgress: () => ({
-        progress: this.#status.progressIfSyncing,
-        activity: Object.fromEntries(
-          directions.map((direction) => [this.#nameOf(direction), this.#activityOf(direction)]),
-        ),
-      }),
-      onHolderProgress: (name, progress) => this.#status.showOtherTab(name === 'push', progress),
-      // Unless this push advances, that of each waiting tab reads all pulled documents itself.
-      onPoll: () => this.#feedDeferral?.end(),
-      log: this.#log,
-    });
-  }
-
-  #nameOf(direction: DirectionParams): DirectionName {
-    return direction === this.#push ? 'push' : 'pull';
-  }
-
-  /** The statistics of a push omit the pulled changes that it passes, but its position does not. */
-  #activityOf(direction: DirectionParams): number {
-    const pushPosition = this.#replicators.get(direction)?.attempt?.pushedSeq ?? 0;
-    return direction.stats.activity + pushPosition;
-  }
-
   /** Returns the source and the target. If a route changes, the other direction restarts too. */
-  #chooseDatabases(direction: DirectionParams): [Database, Database] {
+  #chooseDatabases(direction: CallDirection): [Database, Database] {
     const unusable = this.#usableDatabases.filter(({ whyUnusable }) => whyUnusable);
     if (unusable.length > 0) {
       const [first, second] = this.#usableDatabases;
       this.#usableDatabases = [usableDatabaseOf(first), usableDatabaseOf(second)];
       const remote = this.#usableDatabases.find(({ isRemote }) => isRemote);
-      if (this.#remoteState && remote) this.#remoteState.remote = remote;
+      if (remote) this.#pair?.changeRoute(remote);
       this.#restartOthers(direction, 'routeChanged');
     }
     const [first, second] = this.#usableDatabases;
     return direction.source === first.pouch ? [first, second] : [second, first];
   }
 
-  #restartOthers(reporter: DirectionParams, reason: RestartReason): void {
+  #restartOthers(reporter: CallDirection, reason: RestartReason): void {
     for (const direction of this.#runningDirections) {
       if (direction !== reporter) this.#replicators.get(direction)?.restart(reason);
     }
   }
 
-  #startDirection(direction: DirectionParams, hooks: DirectionHooks): void {
+  #startDirection(direction: CallDirection, group: Group): void {
+    const { call, extensions } = this.#params;
     const [source, target] = this.#chooseDatabases(direction);
     const context = {
       source,
       target,
       options: direction.options,
-      pluginOptions: this.#params.pluginOptions,
+      pluginOptions: call.pluginOptions,
       stats: direction.stats,
       log: this.#log.child(target.isRemote ? 'push' : 'pull'),
+      hooks: new HookList(),
     };
     const replicator = new Replicator({
       context,
-      replication: direction.replication,
-      remoteState: this.#remoteState,
-      catchUpLock: this.#catchUpLock,
+      call,
+      direction,
+      extensions,
+      pair: this.#pair,
+      known: this.#known,
       feedDeferral: this.#feedDeferral,
       pushProgress: this.#pushProgress,
-      status: this.#status.reporterOf(direction),
-      hooks,
+      group,
     });
+    this.#unendedCount += 1;
     this.#replicators.set(direction, replicator);
     replicator.start();
   }
 
-  #createHooks(
-    direction: DirectionParams,
+  #groupOf(
+    direction: CallDirection,
     turn: Promise<void>,
     letOtherDirectionStart: () => void,
-  ): DirectionHooks {
+  ): Group {
     const { PouchDB, builtinReplicate } = this.#params;
     const { source, target, options } = direction;
     return {
@@ -248,13 +194,10 @@ class ReplicationGroup {
         computeReplicationId({ PouchDB, builtinReplicate, sourceId, targetId, options }),
       waitForTurn: () => turn,
       letOtherDirectionStart,
-      onRemoteBehind: () => this.#onRemoteBehind(direction),
+      restartOtherDirection: () => this.#restartOthers(direction, 'restoreFoundByOtherDirection'),
       startBuiltinReplicator: (builtinOptions) =>
         builtinReplicate.call(PouchDB, source, target, builtinOptions),
-      beforeComplete: async (signal) => {
-        await this.#repeatLostPush(direction, signal);
-        await this.#status.settled();
-      },
+      repeatLostPush: (hooks, signal) => this.#repeatLostPush(hooks, signal),
       onStopped: () => this.#onStopped(direction),
       beforeEnd: (outcome) => this.#beforeEnd(direction, outcome),
     };
@@ -268,45 +211,33 @@ class ReplicationGroup {
       this.#replicators.get(direction)?.wakeUp(isNewNetwork);
   }
 
-  /** If one direction finds that the server was restored, the other one is affected too. */
-  async #onRemoteBehind(reporter: DirectionParams): Promise<void> {
-    if (!this.#remoteState) return;
-    this.#restartOthers(reporter, 'restoreFoundByOtherDirection');
-    await this.#remoteState.checkForRestore(this.#push?.options ?? {}, { isSuspected: true });
-  }
-
-  /** A completed push cannot restart, so a pull that has found a restore since then repeats it. */
-  async #repeatLostPush(pull: DirectionParams, signal: AbortSignal): Promise<void> {
+  /** A completed push cannot restart, so a pull that has noticed a restore since then repeats it. */
+  async #repeatLostPush(pullHooks: HookList, signal: AbortSignal): Promise<void> {
     const { repeat } = this.#params;
-    const restoreCount = this.#remoteState?.restoreCount ?? 0;
-    if (!repeat || !this.#push || restoreCount <= this.#restoreCountAtPush) return;
+    if (!repeat || !this.#push || this.#known.restoreCount <= this.#restoreCountAtPush) return;
     // `now` selects nothing from before the call, and a later `now` would skip the edits since.
     if (isRelativeSeq(this.#push.options.since)) return;
-    const status = this.#status.reporterOf(pull);
-    status.onTransferStarted();
+    pullHooks.notify({ type: 'transferring' });
     const push = repeat(this.#push);
     onAbort(signal, () => push.cancel());
     await push;
-    throwIfAborted(signal);
-    status.onTransferEnded();
   }
 
-  #onStopped(direction: DirectionParams): void {
+  #onStopped(direction: CallDirection): void {
     this.#runningDirections.delete(direction);
     this.#feedDeferral?.end();
-    this.#catchUpLock?.markStopped(this.#nameOf(direction));
     if (this.#runningDirections.size > 0) return;
     this.#stopWatchingConnectivity?.();
     for (const database of this.#databases) database.close();
   }
 
   /** The direction that ends last waits for the local writes of both. */
-  #beforeEnd(direction: DirectionParams, outcome: Outcome): Promise<void> | undefined {
+  #beforeEnd(direction: CallDirection, outcome: Outcome): Promise<void> | undefined {
     const hasCompleted = outcome.event === 'complete' && outcome.value.status === 'complete';
-    if (hasCompleted && direction === this.#push && this.#remoteState)
-      this.#restoreCountAtPush = this.#remoteState.restoreCount;
-    this.#status.reporterOf(direction).onEnded(outcome);
-    if (!this.#status.hasEnded) return undefined;
+    if (hasCompleted && direction === this.#push)
+      this.#restoreCountAtPush = this.#known.restoreCount;
+    this.#unendedCount -= 1;
+    if (this.#unendedCount > 0) return undefined;
     const locals = this.#databases.filter(isLocal);
     const closing = locals.flatMap((local) => local.pendingWrites.close() ?? []);
     return closing.length > 0 ? whenSettled(Promise.all(closing)) : undefined;

@@ -1,5 +1,6 @@
 // Runs one direction of a replication: one attempt after the other, with a backoff after a failure,
 // until one completes, fails for good, or is cancelled.
+import type { HookList } from '../pipeline/hooks.js';
 import {
   DatabaseDeletedError,
   inspectError,
@@ -21,7 +22,7 @@ import { Notifier, resolveWithin, sleep, throwIfAborted } from '../util/async.js
 import { canonicalUrl } from '../util/url.js';
 import { Attempt, type AttemptEnd } from './attempt.js';
 import { fallBackToBuiltin } from './builtin-fallback.js';
-import { RollbackError } from './checkpoints/restore-detector.js';
+import { RollbackError } from './known-revisions/restore-detector.js';
 import { Direction, type DirectionOptions } from './direction.js';
 import { ReplicationEvents } from './events.js';
 import { Loop } from './loop.js';
@@ -41,10 +42,10 @@ export class Replicator {
   #startup: Startup | undefined;
   /** Set once the latest attempt has started. */
   #loop: Loop | undefined;
-  /** The latest loop, even if its attempt was replaced. */
-  #latestLoop: Loop | undefined;
   /** Resolves when the work of the latest attempt has stopped. */
   #work = Promise.resolve();
+  /** An attempt may notice a restore after its end. */
+  readonly #hooksByAttempt = new WeakMap<Attempt, HookList>();
   #hasStopped = false;
   #lastBackoffMs = 0;
   readonly #retryRequested = new Notifier();
@@ -56,17 +57,13 @@ export class Replicator {
     const direction = new Direction(options);
     this.#direction = direction;
     this.#events = new ReplicationEvents({
-      replication: options.replication,
-      status: options.status,
+      replication: direction.replication,
+      notify: (event) => direction.context.hooks.notify(event),
       countDeferredBesides: (docs) => direction.stages.waiting.countDeferredBesides(docs),
       // As in PouchDB, the backoff only grows while no change can be read.
       onProgress: () => (this.#lastBackoffMs = 0),
     });
     this.#attempt = this.#createAttempt({ isRetry: false });
-  }
-
-  get attempt(): Loop | undefined {
-    return this.#latestLoop;
   }
 
   start(): void {
@@ -131,18 +128,18 @@ export class Replicator {
       const delayMs = retryDelay(this.#consecutiveRestarts - 1);
       if (delayMs > 0) await sleep(delayMs, signal);
       throwIfAborted(signal);
-      direction.chooseDatabases();
+      direction.prepare(attempt);
+      this.#hooksByAttempt.set(attempt, direction.context.hooks);
       this.#watchFailures(signal);
       if (direction.builtinLimits.isActive) {
         await this.#startup?.waitForFinalCheckpoint();
         await direction.builtinLimits.waitForEarlierRequests(signal);
       }
-      direction.context.stats.progress.startAttempt();
+      throwIfAborted(signal);
       this.#startup = new Startup({ direction, attempt, events });
       const parts = await this.#startup.run();
       throwIfAborted(signal);
       this.#loop = new Loop({ ...parts, direction, attempt, events });
-      this.#latestLoop = this.#loop;
       await this.#loop.run();
       attempt.end({ type: 'complete' });
     } catch (error) {
@@ -152,14 +149,14 @@ export class Replicator {
 
   /** Tells the app of a failure that a lower layer is still retrying. */
   #watchFailures(signal: AbortSignal): void {
-    const { source, target, options } = this.#direction.context;
+    const { source, target, options, hooks } = this.#direction.context;
     const resume = () => this.#events.reportResumed({ isCaughtUp: this.#isCaughtUp });
     const watcher = {
       retries: Boolean(options.retry),
       onFailing: (error: unknown) => this.#events.reportFailing(error),
       onTrying: resume,
       onRecovered: () => {
-        this.#direction.status.setFailing(null);
+        hooks.notify({ type: 'requestsFailing', error: null });
         resume();
       },
     };
@@ -188,10 +185,10 @@ export class Replicator {
   }
 
   #prepareRestart(cause: RestartRequiredError): void {
-    const { context, status } = this.#direction;
-    if (cause.mayRecur) context.log.warn('Restarting from the checkpoint', cause);
-    else context.log.debug('Restarting', cause.message);
-    status.setFailing(null);
+    const { log, hooks } = this.#direction.context;
+    if (cause.mayRecur) log.warn('Restarting from the checkpoint', cause);
+    else log.debug('Restarting', cause.message);
+    hooks.notify({ type: 'requestsFailing', error: null });
   }
 
   #mayRetry(error: unknown): boolean {
@@ -203,9 +200,9 @@ export class Replicator {
   }
 
   async #backOff(error: unknown): Promise<void> {
-    const { context, stages, hooks, builtinLimits } = this.#direction;
+    const { context, stages, group, builtinLimits } = this.#direction;
     const { source, target, options, log } = context;
-    hooks.letOtherDirectionStart();
+    group.letOtherDirectionStart();
     builtinLimits.stopClock();
     log.warn('The replication has failed, and will retry', error);
     this.#events.reportRetry(error);
@@ -248,13 +245,12 @@ export class Replicator {
   }
 
   async #handleRollback(error: RollbackError, attempt: Attempt): Promise<void> {
-    const { remoteState, hooks } = this.#direction;
-    if (error === this.#lastRollback || error.database.pouch !== remoteState?.remote.pouch) return;
+    const { known, group } = this.#direction;
+    const hooks = this.#hooksByAttempt.get(attempt);
+    if (!hooks || error === this.#lastRollback || !error.database.isRemote) return;
     this.#lastRollback = error;
-    // Responses from before the restore must not be recorded after the upload records were cleared.
-    if (attempt === this.#attempt) this.#latestLoop?.markRestored();
-    const clearing = error.isConfirmed ? remoteState.handleRestore() : undefined;
-    await Promise.all([clearing, hooks.onRemoteBehind()]);
+    const { restartOtherDirection } = group;
+    await known.handleRestore({ isConfirmed: error.isConfirmed, hooks, restartOtherDirection });
   }
 
   /** Reopens a local database that the error has closed, and returns the error to report. */
@@ -293,13 +289,13 @@ export class Replicator {
   }
 
   #stop(): void {
-    const { hooks, builtinLimits, activeTask } = this.#direction;
+    const { group, builtinLimits, activeTask } = this.#direction;
     this.#hasStopped = true;
     this.#retryRequested.notifyAll();
-    hooks.letOtherDirectionStart();
+    group.letOtherDirectionStart();
     builtinLimits.stopClock();
     activeTask.remove();
-    hooks.onStopped();
+    group.onStopped();
   }
 
   #complete(status: 'complete' | 'cancelled'): void {

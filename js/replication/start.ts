@@ -3,9 +3,13 @@
 // Done one after the other, these steps cost several round trips each time an app is opened. So the
 // first attempt guesses its starting point from the local checkpoint, and starts the pipeline at
 // once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
-// wrong, that pipeline is discarded. An attempt that has to wait for another tab makes no guess.
+// wrong, that pipeline is discarded. An attempt that an extension makes wait does not guess.
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
+import type { UnconfirmedRevisions } from './known-revisions/unconfirmed-revisions.js';
+import type { TransferContext } from '../pipeline/context.js';
+import { transferAhead } from '../pipeline/transfer.js';
+import type { StartWait } from '../pipeline/hooks.js';
 import { hasStatus, isLockout } from '../core/errors.js';
 import { RestartRequiredError } from '../core/restarts.js';
 import type { Interruption } from '../databases/common/changes-reader.js';
@@ -14,18 +18,14 @@ import type { Server } from '../databases/couch/server/server.js';
 import { serverOf } from '../databases/open.js';
 import { type CachedServer, loadCachedServer } from '../databases/pouch/known-servers.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import { PullTracker } from '../pending/pull-tracker.js';
-import { PushTracker } from '../pending/push-tracker.js';
-import { scopeOf, UNFILTERED_SCOPE } from '../pending/scope.js';
+import { scopeOf, UNFILTERED_SCOPE } from '../protocol/scope.js';
 import { Pipeline } from '../pipeline/pipeline.js';
-import { replicatePriorityDocs } from '../pipeline/priority-docs.js';
 import { startTimeout } from '../platform/timers.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { formatSeq } from '../protocol/sequences.js';
-import type { Seq } from '../protocol/types.js';
-import type { First } from '../public-types.js';
+import type { Seq, Change } from '../protocol/types.js';
 import { awaitLater, createChildController, resolveWithin, throwIfAborted } from '../util/async.js';
 import type { Attempt } from './attempt.js';
 import {
@@ -35,18 +35,8 @@ import {
 } from './checkpoints/checkpointer.js';
 import type { FeedGuard } from './checkpoints/feed-guard.js';
 import type { Direction } from './direction.js';
-import { Echoes } from './echoes.js';
 import type { ReplicationEvents } from './events.js';
 import type { LoopParts } from './loop.js';
-import {
-  createPullRecorder,
-  hasPullCheckpoint,
-  pairKeyOf,
-  type PullMemory,
-  type PullRecorder,
-  takeMemory,
-} from './pull-memory.js';
-import type { CatchUpWait } from './tabs/catch-up-lock.js';
 
 /** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
 const MAX_GUESS_WAIT_MS = 300;
@@ -78,9 +68,6 @@ interface Checkpoints {
 interface RunningPipeline {
   start: PipelineStart;
   pipeline: Pipeline;
-  push: PushTracker | undefined;
-  pull: PullTracker | undefined;
-  echoes: Echoes | undefined;
   controller: AbortController;
   /** Set if its first request was the login. */
   login: FeedLogin | undefined;
@@ -90,25 +77,27 @@ export class Startup {
   readonly #attempt: Attempt;
   readonly #events: ReplicationEvents;
   readonly #direction: Direction;
+  readonly #context: TransferContext;
   readonly #feedGuard: FeedGuard;
+  readonly #unconfirmed: UnconfirmedRevisions;
   /** The pipeline that was started from a guess. */
   #speculative: RunningPipeline | undefined;
-  #priorityRevisions: Promise<RevisionSet> | undefined;
+  #writtenAhead: Promise<RevisionSet> | undefined;
   #checkpointer: Checkpointer | undefined;
   /** The pipeline that the attempt uses, once that is decided. */
   #running: RunningPipeline | undefined;
   #replicationId: string | undefined;
-  /** Set if another tab was catching up when the attempt started. */
-  #catchUpWait: CatchUpWait | undefined;
+  #startWait: StartWait | undefined;
   #isWritingEarlyCheckpoint = false;
-  /** Only for a push. */
-  #pullMemory: PullMemory | undefined;
 
-  constructor(options: StartupOptions) {
-    this.#attempt = options.attempt;
-    this.#events = options.events;
-    this.#direction = options.direction;
-    this.#feedGuard = options.direction.createFeedGuard(options.attempt.signal);
+  constructor({ direction, attempt, events }: StartupOptions) {
+    const { context, stages, known } = direction;
+    this.#attempt = attempt;
+    this.#events = events;
+    this.#direction = direction;
+    this.#context = context;
+    this.#feedGuard = direction.createFeedGuard(attempt.signal);
+    this.#unconfirmed = known.track(context, stages.diff, attempt.signal);
   }
 
   /** Whether the attempt has got as far as a write that PouchDB only sends after `active`. */
@@ -118,42 +107,41 @@ export class Startup {
 
   /** @throws if a database fails, or the signal aborts. */
   async run(): Promise<LoopParts> {
-    const { hooks, remoteState } = this.#direction;
-    await hooks.waitForTurn();
-    if (this.#attempt.isRetry) remoteState?.reset();
+    const { group, stages, activeTask } = this.#direction;
+    const { hooks, log } = this.#context;
+    const { signal } = this.#attempt;
+    await group.waitForTurn();
     const guessing = awaitLater(this.#prepareLocally());
     await this.#logIn(guessing);
     const guess = await guessing;
-    throwIfAborted(this.#attempt.signal);
+    throwIfAborted(signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
     const finding = this.#findStart(replicationId, actualId);
-    // The plain route sends one request at a time.
-    if (!this.#server) await finding;
-    const validation = this.#validatePullMemory();
-    const [{ checkpointer, startingPoint }, isMemoryValid] = await Promise.all([
-      finding,
-      validation,
-    ]);
+    // The plain route sends one request at a time, and so does an attempt during an outage.
+    if (!this.#server || this.#attempt.isRetry) await finding;
+    const checking = this.#checkEarlierPulls();
+    const [{ checkpointer, startingPoint }, arePullsValid] = await Promise.all([finding, checking]);
     this.#checkpointer = checkpointer;
     const isTargetEmpty = await this.#isTargetEmpty();
     const wasServerBehind = await this.#handleServerBehind(startingPoint);
-    const confirmed = isMemoryValid ? this.#confirmGuess(guess, startingPoint) : undefined;
+    const confirmed = arePullsValid ? this.#confirmGuess(guess, startingPoint) : undefined;
     // If a known server has lost its checkpoint, the database may be gone too.
     if (guess?.knownServer && !confirmed?.start.hasRunBefore) await this.#ensureDatabasesExist();
-    if (!wasServerBehind) await this.#checkUploadRecords(startingPoint);
 
-    throwIfAborted(this.#attempt.signal);
-    const { since, sharesSession: hasRunBefore } = startingPoint;
-    const resumeSeq = this.#direction.stages.waiting.resume(checkpointer.fingerprint);
-    this.#isWritingEarlyCheckpoint = this.#feedGuard.needsEarlyCheckpoint;
-    if (this.#isWritingEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
-    this.#isWritingEarlyCheckpoint = false;
-    const running =
-      confirmed ??
-      this.#replacePipeline({ since: resumeSeq ?? since, isTargetEmpty, hasRunBefore });
-    this.#running = running;
-    return this.#createAttempt(running, checkpointer, replicationId, since);
+    throwIfAborted(signal);
+    const { since: checkpointSeq, sharesSession } = startingPoint;
+    const since = stages.waiting.resume(checkpointer.fingerprint) ?? checkpointSeq;
+    const start = { replicationId, checkpointSeq, since, sharesSession, wasServerBehind };
+    await hooks.run((each) => each.afterStart?.({ ...start, checkpoints: checkpointer }));
+    throwIfAborted(signal);
+    if (this.#feedGuard.needsEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
+    this.#running =
+      confirmed ?? this.#replacePipeline({ since, isTargetEmpty, hasRunBefore: sharesSession });
+    log.debug(`The attempt starts at sequence ${formatSeq(checkpointSeq)}`);
+    activeTask.start(checkpointSeq);
+    const { pipeline } = this.#running;
+    return { checkpointSeq, since, pipeline, checkpointer, unconfirmed: this.#unconfirmed };
   }
 
   /** Once the signal has aborted, waits until the attempt's last checkpoint is written. */
@@ -163,74 +151,44 @@ export class Startup {
 
   /** The remote database of a local one, if it is on the planned route. */
   get #server(): Server | undefined {
-    const { remoteState } = this.#direction;
-    return remoteState && serverOf(remoteState.remote);
+    const { pair } = this.#direction;
+    return pair && serverOf(pair.remote);
   }
 
-  /** Gets the lock and opens the local database, which can take as long as a round trip. */
+  /** Opening the local database can take as long as a round trip. */
   async #prepareLocally(): Promise<Guess | undefined> {
-    const { catchUpLock, name } = this.#direction;
-    if (catchUpLock) this.#catchUpWait = await catchUpLock.startAttempt(name, this.#attempt.signal);
-    const [guess] = await Promise.all([this.#guessStart(), this.#takePullMemory()]);
-    return guess;
+    const waits = await this.#context.hooks.run((each) => each.beforeStart?.());
+    const finishing = waits.flatMap((wait) => wait?.finished ?? []);
+    if (finishing.length > 0) {
+      const finished = Promise.all(finishing).then((results) => results.includes(true));
+      this.#startWait = { finished: awaitLater(finished) };
+    }
+    return this.#guessStart();
   }
 
-  // Pulled revisions
-
-  /** Echoes are looked up before a local checkpoint. A push without one compares them at once. */
-  get #postponesEchoes(): boolean {
-    const { context, isPush } = this.#direction;
-    const { checkpoint } = context.options;
-    return isPush && context.target.canSkipDiff && checkpoint !== false && checkpoint !== 'target';
-  }
-
-  async #takePullMemory(): Promise<void> {
-    const { context, remoteState, isPush } = this.#direction;
-    // A push of a few IDs leaves the memory to the regular one.
-    if (!remoteState || !isPush || context.options.doc_ids) return;
-    const pairKey = await pairKeyOf(remoteState);
-    throwIfAborted(this.#attempt.signal);
-    const memory = takeMemory(pairKey);
-    if (this.#postponesEchoes && !this.#attempt.isRetry) this.#pullMemory = memory;
-  }
-
-  /** Returns false if the memory was discarded. Never rejects. */
-  async #validatePullMemory(): Promise<boolean> {
-    const { remoteState } = this.#direction;
-    if (!remoteState || !this.#pullMemory) return true;
-    if (await hasPullCheckpoint(remoteState, this.#pullMemory)) return true;
-    this.#pullMemory = undefined;
+  /** Returns false if echoes of earlier pulls may have been postponed, although they must not be. */
+  async #checkEarlierPulls(): Promise<boolean> {
+    const { echoes } = this.#unconfirmed;
+    if (!echoes?.includesEarlierPulls || (await this.#direction.known.hasPullCheckpoint()))
+      return true;
+    echoes.excludeEarlierPulls();
     return false;
-  }
-
-  #createEchoes(signal: AbortSignal): Echoes | undefined {
-    const { context, stages, remoteState } = this.#direction;
-    if (!remoteState || !this.#postponesEchoes) return undefined;
-    const { recentPulls } = remoteState;
-    const earlierPulls = this.#pullMemory?.revisions;
-    return new Echoes({ context, diff: stages.diff, recentPulls, earlierPulls, signal });
-  }
-
-  async #createPullRecorder(replicationId: string): Promise<PullRecorder | undefined> {
-    const { context, remoteState, isPush } = this.#direction;
-    const { checkpoint = true } = context.options;
-    if (!remoteState || isPush || checkpoint !== true) return undefined;
-    return createPullRecorder(await pairKeyOf(remoteState), replicationId);
   }
 
   // Guessing the starting point
 
   /** A guess is only possible if both checkpoints are used, and nothing overrides them. */
   get #mayGuess(): boolean {
-    const { context, hasUnsavedSince } = this.#direction;
-    if (this.#attempt.isRetry || this.#catchUpWait) return false;
-    return !hasUnsavedSince && (context.options.checkpoint ?? true) === true;
+    const { hasUnsavedSince } = this.#direction;
+    if (this.#attempt.isRetry || this.#startWait) return false;
+    return !hasUnsavedSince && (this.#context.options.checkpoint ?? true) === true;
   }
 
   /** Returns where the attempt most likely starts, without sending a request. */
   async #guessStart(): Promise<Guess | undefined> {
-    const { context, hooks, remoteState } = this.#direction;
-    const local = remoteState?.local;
+    const { group, pair } = this.#direction;
+    const context = this.#context;
+    const local = pair?.local;
     const remote = this.#server;
     if (!this.#mayGuess || !local || !remote) return undefined;
     const isPull = local === context.target;
@@ -246,13 +204,13 @@ export class Startup {
     remote.identity.useCachedId(server.id);
     const localId = await local.id();
     const replicationId = await (isPull
-      ? hooks.computeReplicationId(server.id, localId)
-      : hooks.computeReplicationId(localId, server.id));
+      ? group.computeReplicationId(server.id, localId)
+      : group.computeReplicationId(localId, server.id));
     const checkpoint = await readLocalCheckpoint(local, replicationId);
     const since = checkpoint?.last_seq || 0;
-    // The `first` documents are written at once. In a database with earlier records, that must wait
-    // for the restore check, which samples the newest ones.
-    if (since === 0 && !isTargetEmpty && this.#direction.pendingFirst) return undefined;
+    // Documents ahead of the feed are written at once. In a database that has others, that must
+    // wait for `afterStart`, where an extension may check the newest ones for a restore.
+    if (since === 0 && !isTargetEmpty && this.#writesAhead) return undefined;
     return {
       since,
       isTargetEmpty,
@@ -263,12 +221,12 @@ export class Startup {
 
   /** Guesses that a replication to a server starts at 0 if one of its databases is empty. */
   async #guessFirstPush(): Promise<Guess | undefined> {
-    const { context, isPush, remoteState } = this.#direction;
-    const { source, target } = context;
+    const { isPush, pair } = this.#direction;
+    const { source, target } = this.#context;
     if (!this.#mayGuess || !isPush) return undefined;
     const start = { since: 0, isTargetEmpty: false, hasRunBefore: false };
     // A new device has nothing to push. Starting later would mean reading all that the pull writes.
-    if (remoteState && (await source.isEmpty())) return start;
+    if (pair && (await source.isEmpty())) return start;
     const info = source.needsSequentialRequests ? undefined : serverOf(target)?.infoCache.latest;
     return info && isEmptyDatabase(info) ? { ...start, isTargetEmpty: true } : undefined;
   }
@@ -280,7 +238,7 @@ export class Startup {
 
   #startSpeculatively(guess: Guess | undefined): void {
     if (!guess || this.#speculative) return;
-    const { source } = this.#direction.context;
+    const { source } = this.#context;
     throwIfAborted(this.#attempt.signal);
     this.#speculative = this.#startPipeline(guess);
     if (guess.knownServer?.isCouch) source.prepareReads();
@@ -332,7 +290,7 @@ export class Startup {
   /** Sends one request to each server that needs a password. They may share an account, so they take turns. */
   async #logIn(guessing: Promise<Guess | undefined>): Promise<void> {
     const { isRetry, signal } = this.#attempt;
-    const { source, target } = this.#direction.context;
+    const { source, target } = this.#context;
     for (const database of [target, source]) {
       const server = serverOf(database);
       // The other direction of a `sync` may just have logged in.
@@ -349,12 +307,11 @@ export class Startup {
 
   /** Returns where the feed starts, if it should be the login. */
   async #guessLoginFeed(guessing: Promise<Guess | undefined>): Promise<Guess | undefined> {
-    const { context, pendingFirst, isPush } = this.#direction;
-    // A filter may delay the response for minutes, and the `first` option has requests of its own.
-    const isFiltered =
-      scopeOf(context.options) !== UNFILTERED_SCOPE || context.source.hasCustomFeed;
-    if (!this.#mayGuess || isFiltered || pendingFirst) return undefined;
-    return isPush
+    const { options, source } = this.#context;
+    // A filter may delay the response for minutes, and documents ahead of the feed have own requests.
+    const isFiltered = scopeOf(options) !== UNFILTERED_SCOPE || source.hasCustomFeed;
+    if (!this.#mayGuess || isFiltered || this.#writesAhead) return undefined;
+    return this.#direction.isPush
       ? this.#guessFirstPush()
       : resolveWithin(guessing, MAX_GUESS_WAIT_MS, this.#attempt.signal);
   }
@@ -365,7 +322,7 @@ export class Startup {
     const login = new FeedLogin(signal);
     const running = this.#startPipeline(start, login);
     // If the feed is stuck, the push should get the next turn in the lockout guard, after the timeout.
-    const letPushStart = () => this.#direction.hooks.letOtherDirectionStart();
+    const letPushStart = () => this.#direction.group.letOtherDirectionStart();
     const timer = startTimeout(letPushStart, source.liveness.stallTimeoutMs / 2);
     const failure = await login.outcome;
     clearTimeout(timer);
@@ -387,36 +344,37 @@ export class Startup {
    * connections, so it lasts until they are queued or the checkpoints are read.
    */
   #onFirstRequestsSent(): void {
-    if (!this.#speculative?.login) this.#direction.hooks.letOtherDirectionStart();
+    if (!this.#speculative?.login) this.#direction.group.letOtherDirectionStart();
   }
 
   async #ensureDatabasesExist(): Promise<void> {
-    const { source, target } = this.#direction.context;
+    const { source, target } = this.#context;
     await Promise.all([source.ensureExists(), target.ensureExists()]);
   }
 
-  /** Computes the replication ID from the databases' current IDs, and opens the record store. */
+  /** Computes the replication ID from the databases' current IDs, and stores that of the server. */
   #identify(): Promise<string> {
-    const { context, hooks, remoteState } = this.#direction;
-    const replicationId = Promise.all([context.source.id(), context.target.id()]).then(
-      ([sourceId, targetId]) => hooks.computeReplicationId(sourceId, targetId),
+    const { group, pair } = this.#direction;
+    const { source, target } = this.#context;
+    const replicationId = Promise.all([source.id(), target.id()]).then(([sourceId, targetId]) =>
+      group.computeReplicationId(sourceId, targetId),
     );
-    return awaitLater(Promise.all([replicationId, remoteState?.recordStore()]).then(([id]) => id));
+    return awaitLater(Promise.all([replicationId, pair?.identify()]).then(([id]) => id));
   }
 
   // Checkpoints
 
-  /** Reads the checkpoints, and waits if another tab is catching up. */
+  /** Reads the checkpoints, and waits if an extension has asked for that. */
   async #findStart(replicationId: string, actualId: Promise<string>): Promise<Checkpoints> {
     const checkpoints = await this.#readCheckpoints(replicationId, actualId);
-    const continuesFromOtherTab = await this.#catchUpWait?.finished;
-    return continuesFromOtherTab ? this.#readCheckpoints(replicationId, actualId) : checkpoints;
+    const haveAdvanced = await this.#startWait?.finished;
+    return haveAdvanced ? this.#readCheckpoints(replicationId, actualId) : checkpoints;
   }
 
   #createCheckpointer(replicationId: string): Checkpointer {
     const { signal } = this.#attempt;
-    const { context, restoreDetector, ownCheckpoint } = this.#direction;
-    const { source, target, options, log } = context;
+    const { ownCheckpoint } = this.#direction;
+    const { source, target, options, log } = this.#context;
     throwIfAborted(signal);
     this.#replicationId = replicationId;
     const mode = options.checkpoint;
@@ -425,11 +383,9 @@ export class Startup {
       target,
       replicationId,
       mode,
-      restoreDetector,
+      unconfirmed: this.#unconfirmed,
       feedGuard: this.#feedGuard,
       ownCheckpoint,
-      getEchoes: () => this.#running?.echoes,
-      prepareQuorumCheck: () => this.#running?.push?.prepareQuorumCheck(),
       onError: (error) => this.#onCheckpointError(error),
       log,
       signal,
@@ -446,9 +402,11 @@ export class Startup {
 
   /** See {@link FeedGuard.needsEarlyCheckpoint}. */
   async #writeEarlyCheckpoint(checkpointer: Checkpointer): Promise<void> {
+    this.#isWritingEarlyCheckpoint = true;
     checkpointer.touch();
     await checkpointer.flush();
     throwIfAborted(this.#attempt.signal);
+    this.#isWritingEarlyCheckpoint = false;
     this.#feedGuard.confirmBacklog();
   }
 
@@ -463,7 +421,7 @@ export class Startup {
     this.#onFirstRequestsSent();
     const startingPoint = await reading;
     isReading = false;
-    this.#direction.hooks.letOtherDirectionStart();
+    this.#direction.group.letOtherDirectionStart();
     if ((await actualId) !== replicationId) {
       this.#direction.ownCheckpoint?.forget();
       throw new RestartRequiredError('serverReplaced');
@@ -473,38 +431,30 @@ export class Startup {
 
   /** Returns whether the server's checkpoint is behind the local one, as it is after a restore. */
   async #handleServerBehind({ isSourceAhead, isTargetAhead }: StartingPoint): Promise<boolean> {
-    const { context, isPush, remoteState, hooks } = this.#direction;
+    const { isPush, known, group } = this.#direction;
     if (!(isPush ? isSourceAhead : isTargetAhead)) return false;
-    if (isPush) await remoteState?.checkForRestore(context.options, { isSuspected: true });
-    else await hooks.onRemoteBehind();
+    // If both directions did that, they could keep restarting each other.
+    const restartOtherDirection = isPush ? undefined : group.restartOtherDirection;
+    await known.handleRestore({
+      isConfirmed: false,
+      hooks: this.#context.hooks,
+      restartOtherDirection,
+    });
     return true;
-  }
-
-  /** The database must exist by now, or its 404 would hide that it was deleted. */
-  async #checkUploadRecords({ since, sharesSession }: StartingPoint): Promise<void> {
-    const { context, isPush, remoteState } = this.#direction;
-    const { options } = context;
-    await remoteState?.checkInterruptedPull();
-    // With `since`, or without a session in both checkpoints, nothing shows that the server still
-    // has what was recorded earlier.
-    if (sharesSession && options.since === undefined) return;
-    // A push that compares every change notices by itself which ones the server has lost.
-    if (isPush && since === 0 && scopeOf(options) === UNFILTERED_SCOPE) return;
-    await remoteState?.checkForRestore(isPush && since !== 0 ? options : {});
   }
 
   // The pipeline
 
   async #isTargetEmpty(): Promise<boolean> {
-    const { target, stats } = this.#direction.context;
+    const { target, stats } = this.#context;
     if (this.#speculative) return this.#speculative.start.isTargetEmpty;
     // A server's information is cached, so it is out of date once any tab has written documents.
-    return stats.docsWritten === 0 && !this.#catchUpWait && target.isEmpty();
+    return stats.docsWritten === 0 && !this.#startWait && target.isEmpty();
   }
 
   #replacePipeline(start: PipelineStart): RunningPipeline {
     if (this.#speculative) {
-      this.#direction.context.log.debug('The guess was not confirmed; reading the feed again');
+      this.#context.log.debug('The guess was not confirmed; reading the feed again');
       this.#speculative.controller.abort();
     }
     return this.#startPipeline(start);
@@ -512,18 +462,12 @@ export class Startup {
 
   #startPipeline(start: PipelineStart, login?: FeedLogin): RunningPipeline {
     const { since, isTargetEmpty, hasRunBefore } = start;
-    const { context, stages, isPush, remoteState, pendingFirst } = this.#direction;
-    const { options } = context;
-    const push = remoteState && isPush ? new PushTracker(remoteState, options, since) : undefined;
-    const pull = remoteState && !isPush ? new PullTracker(remoteState, options, since) : undefined;
-    if (pendingFirst && since === 0 && serverOf(context.source)) {
-      this.#priorityRevisions ??= this.#replicatePriorityDocs(pendingFirst, pull);
-    } else if (pendingFirst && since === 0 && context.source.isRemote) {
-      // The plain route ignores the option, but the app may be waiting for the event.
-      this.#direction.emitFirst([]);
-    }
+    const { stages, isPush } = this.#direction;
+    const context = this.#context;
+    const { echoes } = this.#unconfirmed;
+    if (since === 0 && this.#writesAhead) this.#writtenAhead ??= awaitLater(this.#writeAhead());
     const controller = createChildController(this.#attempt.signal);
-    const echoes = this.#createEchoes(controller.signal);
+    echoes?.discard();
     this.#feedGuard.startAt(since);
     const pipeline = new Pipeline({
       context,
@@ -533,12 +477,10 @@ export class Startup {
         isTargetEmpty,
         hasRunBefore,
         isRetry: this.#attempt.isRetry,
-        uploads: push,
-        echoes,
-        priorityRevisions: this.#priorityRevisions,
+        pulls: echoes,
+        writtenAhead: this.#writtenAhead,
       },
       defersFiles: context.pluginOptions.filesLast,
-      prepareQuorumCheck: () => push?.prepareQuorumCheck(),
       onDocumentFailed: (error) => {
         if (!this.#attempt.signal.aborted) this.#events.reportDocumentFailure(error);
       },
@@ -549,16 +491,16 @@ export class Startup {
         login,
       },
       checkFeed: () => this.#feedGuard.check(),
-      onPrefetch: login && (() => this.#direction.hooks.letOtherDirectionStart()),
+      onPrefetch: login && (() => this.#direction.group.letOtherDirectionStart()),
       signal: controller.signal,
     });
-    return { start, pipeline, push, pull, echoes, controller, login };
+    return { start, pipeline, controller, login };
   }
 
   /** The server may have been restored while the feed was interrupted. */
   #onReconnect({ wasOutage }: Interruption): void {
     // Without checkpoints nothing reveals a restore, so the feed is read again, as by PouchDB.
-    const hasNoCheckpoints = this.#direction.context.options.checkpoint === false;
+    const hasNoCheckpoints = this.#context.options.checkpoint === false;
     if (hasNoCheckpoints && wasOutage) {
       this.#attempt.restart('feedInterrupted');
     } else {
@@ -566,50 +508,21 @@ export class Startup {
     }
   }
 
-  /** Implements the `first` option, and returns the revisions that are stored. */
-  async #replicatePriorityDocs(
-    first: First,
-    observer: PullTracker | undefined,
-  ): Promise<RevisionSet> {
-    const { context, stages } = this.#direction;
-    const { signal } = this.#attempt;
-    try {
-      const transfer = replicatePriorityDocs({ context, stages, first, observer, signal });
-      // This comes second, so that the request for the feed is among the first ones.
-      context.source.prepareReads();
-      const stored = await transfer;
-      if (!signal.aborted)
-        this.#direction.emitFirst(Array.from(new Set(stored.map(({ id }) => id))));
-      return new RevisionSet(stored);
-    } catch (error) {
-      context.log.warn(
-        'Fetching the `first` documents failed; they will arrive with the others',
-        error,
-      );
-      return new RevisionSet();
-    }
+  /** Whether an extension writes documents ahead of a feed that starts at 0. */
+  get #writesAhead(): boolean {
+    return this.#context.hooks.has('beforeFeed');
   }
 
-  /** The feed does not show attachments, but the size of a whole database includes them. */
-  async #reportBacklogSize(): Promise<void> {
-    const { source, options, stats } = this.#direction.context;
-    if (scopeOf(options) !== UNFILTERED_SCOPE) return;
-    const info = await serverOf(source)?.infoCache.cached();
-    stats.progress.setReportedBytes(info?.sizes?.external ?? 0);
-  }
-
-  async #createAttempt(
-    { pipeline, push, pull }: RunningPipeline,
-    checkpointer: Checkpointer,
-    replicationId: string,
-    since: Seq,
-  ): Promise<LoopParts> {
-    this.#direction.context.log.debug(`The attempt starts at sequence ${formatSeq(since)}`);
-    this.#direction.activeTask.start(since);
-    if (since === 0) void this.#reportBacklogSize();
-    await push?.loadEarlierRecords();
-    const rememberPull = await this.#createPullRecorder(replicationId);
-    return { since, pipeline, checkpointer, rememberPull, push, pull };
+  async #writeAhead(): Promise<RevisionSet> {
+    const { stages } = this.#direction;
+    const written = new RevisionSet();
+    const transfer = async (changes: Change[]) => {
+      const stored = await transferAhead(this.#context, stages, changes, this.#attempt.signal);
+      for (const revision of stored) written.add(revision);
+      return stored;
+    };
+    await this.#context.hooks.run((each) => each.beforeFeed?.(transfer));
+    return written;
   }
 }
 

@@ -1,8 +1,15 @@
 // The interface with which the documents of a database are read, with their attachments.
-import type { LackingFiles } from '../../core/progress.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
 import type { DiffResult } from '../../protocol/diff-result.js';
-import type { Change, Doc, DocLeaves, RevisionRef } from '../../protocol/types.js';
+import type { Change, Doc, DocLeaves, RevisionRef, LackingFiles } from '../../protocol/types.js';
+
+/** The progress of reading documents from a source. */
+export type DownloadEvent =
+  /** Documents were read with stubs. The `filesExpected` of their attachments came before. */
+  | { type: 'documentsRead'; count: number; byteCount: number }
+  | { type: 'filesExpected'; lacking: LackingFiles }
+  /** `byteCount` is how much of the attachment has arrived in total. */
+  | { type: 'fileArriving'; digest: string | undefined; byteCount: number };
 
 export interface DownloaderOptions {
   /** While this returns true, the target is not searched for attachments. */

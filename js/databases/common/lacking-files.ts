@@ -1,8 +1,7 @@
 // Describes the attachments that a revision has to transfer, for the progress and for `filesLast`.
-import type { LackingFiles } from '../../core/progress.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import { historyOf, revisionOf } from '../../protocol/revisions.js';
-import type { Attachment, Doc } from '../../protocol/types.js';
+import type { Attachment, Doc, LackingFiles } from '../../protocol/types.js';
 import { totalStubBytes } from './attachment-stubs.js';
 
 /** Smaller attachments delay the documents behind them by about a second on a phone's uplink. */

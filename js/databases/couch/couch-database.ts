@@ -1,6 +1,5 @@
 // A server on the planned route. The plugin sends the requests itself, in place of the methods of
 // PouchDB's HTTP adapter. This class adds the transfers of the folders next to it to the connection.
-import type { LackingFiles } from '../../core/progress.js';
 import { RestartRequiredError } from '../../core/restarts.js';
 import type { StatsCollector } from '../../core/stats.js';
 import { globals, isNodeBuild } from '../../platform/environment.js';
@@ -9,13 +8,12 @@ import { buildChangesPath, type PageParams } from '../../protocol/changes.js';
 import type { DiffFunction } from '../../protocol/diff-result.js';
 import type {
   Doc,
-  DocLeaves,
   NewDoc,
   RevisionRef,
   RevsDiff,
   RevsDiffRequest,
+  LackingFiles,
 } from '../../protocol/types.js';
-import type { First } from '../../public-types.js';
 import { throwIfAborted } from '../../util/async.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type { Downloader, DownloaderOptions } from '../common/downloader.js';
@@ -24,7 +22,6 @@ import type { DatabaseRetryOptions, DownloadContext } from '../database.js';
 import { getLocalDoc, putLocalDoc } from './checkpoint-requests.js';
 import { CouchDownloader } from './documents/couch-downloader.js';
 import { CouchChangesReader } from './feed/couch-changes-reader.js';
-import { listPriorityDocs } from './feed/priority-rows.js';
 import { WrappedChangesReader } from './feed/wrapped-changes-reader.js';
 import { lookUp, postOnce } from './post-once.js';
 import { createServerDiff, postRevsDiff } from './revs-diff.js';
@@ -58,13 +55,6 @@ export class CouchDatabase extends Server {
     return this.requestJson(path, { operation, isOptional: true });
   }
 
-  override listPriorityDocs(
-    first: First,
-    settings: TransferSettings,
-  ): Promise<DocLeaves[] | undefined> {
-    return listPriorityDocs(this, first, settings);
-  }
-
   /** Sends an empty `_bulk_get`, so that a browser has cached its CORS preflight, if it needs one. */
   override prepareReads(): void {
     if (isNodeBuild() || !globals.origin || this.liveness.origin === globals.origin) return;
@@ -93,8 +83,8 @@ export class CouchDatabase extends Server {
     return findLargeUploads(this, request);
   }
 
-  createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction {
-    return createUploadFunction(this, settings, diff);
+  createWrite(settings: TransferSettings): WriteFunction {
+    return createUploadFunction(this, settings);
   }
 
   override async probeQuorum(docs: NewDoc[]): Promise<void> {

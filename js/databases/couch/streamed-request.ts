@@ -1,5 +1,6 @@
 // A planned download, whose response is read while it arrives. It reports its progress to the
 // planner, and fails if no data arrives for too long.
+import type { DownloadEvent } from '../common/downloader.js';
 import { abortedError, type RequestContext } from '../../core/errors.js';
 import type { StatsCollector } from '../../core/stats.js';
 import {
@@ -20,6 +21,7 @@ export interface DownloadContext {
   source: Server;
   planned: PlannedRequest;
   stats: StatsCollector;
+  onDownload?: (event: DownloadEvent) => void;
 }
 
 /** Send it exactly once. */

@@ -70,18 +70,18 @@ export class PouchFetchJob implements FetchJob {
     this.#unfetchedCount -= count;
     const current = withWholeDocuments(await this.#refresh(read));
     this.#announceFiles(current.docs);
-    this.#options.context.stats.progress.recordRead(count, byteCount);
+    this.#options.context.onDownload?.({ type: 'documentsRead', count, byteCount });
     this.#groups = this.#splitIntoGroups(current.docs);
     return mergeResults([{ ...current, docs: [] }, await this.#takeGroups()]);
   }
 
   /** The target may have the attachments of an edit, so those are not reported as files. */
   #announceFiles(docs: Doc[]): void {
-    const { progress } = this.#options.context.stats;
+    const { onDownload } = this.#options.context;
     for (const doc of docs.filter(({ _attachments }) => _attachments)) {
       const lacking = toLackingFiles(doc, attachmentsOf(doc));
       const isLarge = lacking.isLarge && generationOf(doc._rev) === 1;
-      progress.expectFiles({ ...lacking, isLarge });
+      onDownload?.({ type: 'filesExpected', lacking: { ...lacking, isLarge } });
     }
   }
 

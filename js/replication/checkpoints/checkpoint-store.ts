@@ -11,7 +11,6 @@ import {
   isEarlier,
   withEntry,
 } from '../../protocol/checkpoint.js';
-import type { RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted, whenSettled } from '../../util/async.js';
 
 /** A response that is newer than this is still current enough to base a write on. */
@@ -19,9 +18,6 @@ const MAX_RESPONSE_AGE_MS = 500;
 
 /** Tries of a write. A conflict means that another tab is writing the same document. */
 const MAX_WRITE_CONFLICTS = 5;
-
-/** As many as PouchDB compares in one request. */
-export const MAX_SAMPLED_REVISIONS = 100;
 
 export interface CheckpointStoreOptions {
   database: Database;
@@ -50,7 +46,6 @@ export class CheckpointStore {
   #reading: Promise<void> | undefined;
   #keepsHistory = false;
   #discardedSessionIds: string[] = [];
-  #recentRevisions: RevisionRef[] = [];
 
   constructor(options: CheckpointStoreOptions) {
     this.database = options.database;
@@ -60,16 +55,6 @@ export class CheckpointStore {
   /** The document as it was first read, or last written. */
   get lastKnown(): CheckpointDoc | undefined {
     return this.#lastKnown;
-  }
-
-  /** The most recent revisions that the database is known to have had. */
-  get recentRevisions(): RevisionRef[] {
-    return this.#recentRevisions;
-  }
-
-  /** Adds revisions that the database has. */
-  addRevisions(revisions: RevisionRef[]): void {
-    this.#recentRevisions = [...this.#recentRevisions, ...revisions].slice(-MAX_SAMPLED_REVISIONS);
   }
 
   /** Reads the starting point. A write before this call, for `since`, discards the history. */

@@ -1,10 +1,13 @@
 // Writes the position of one attempt to both databases, in the background. The position at which a
 // replication resumes may lag behind the documents, but is never ahead of them. Each write also
 // checks that the database was not restored.
+import type {
+  Confirmation,
+  UnconfirmedRevisions,
+} from '../known-revisions/unconfirmed-revisions.js';
 import { inspectError } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import { RestartRequiredError } from '../../core/restarts.js';
-import type { Sample } from '../../databases/common/write-tally.js';
 import type { Database } from '../../databases/database.js';
 import { isLocal, isPlainRemote } from '../../databases/open.js';
 import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
@@ -19,9 +22,8 @@ import {
   findSharedSeq,
   isEarlier,
 } from '../../protocol/checkpoint.js';
-import { leavesOfAll } from '../../protocol/revisions.js';
 import { isRelativeSeq } from '../../protocol/sequences.js';
-import type { DocLeaves, Seq } from '../../protocol/types.js';
+import type { Seq } from '../../protocol/types.js';
 import {
   awaitLater,
   Notifier,
@@ -29,11 +31,9 @@ import {
   throwIfAborted,
   withGracePeriod,
 } from '../../util/async.js';
-import type { EchoCheck, Echoes } from '../echoes.js';
-import { CheckpointStore, MAX_SAMPLED_REVISIONS } from './checkpoint-store.js';
+import { CheckpointStore } from './checkpoint-store.js';
 import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
-import type { RestoreDetector } from './restore-detector.js';
 
 /**
  * The delay of a checkpoint in a backlog, and the minimum time between two. Each costs up to four
@@ -69,14 +69,11 @@ export interface CheckpointerOptions {
   replicationId: string;
   /** PouchDB's `checkpoint` option. */
   mode: ReplicateOptions['checkpoint'];
-  restoreDetector: RestoreDetector;
+  /** What the next checkpoint has to confirm. */
+  unconfirmed: UnconfirmedRevisions;
   feedGuard: FeedGuard;
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
-  /** Returns the changes whose comparison a push has postponed until the next checkpoint. */
-  getEchoes: () => Echoes | undefined;
-  /** See `PushTracker.prepareQuorumCheck`. Only a push returns a function. */
-  prepareQuorumCheck: () => (() => Promise<void>) | undefined;
   /** Is called if a write or a check in the background fails. */
   onError: (error: unknown) => void;
   log: Log;
@@ -127,8 +124,6 @@ export class Checkpointer {
    */
   #isOverwriting = false;
   #hasCaughtUp = false;
-  /** Samples of the revisions that no checkpoint covers yet. */
-  readonly #samples: Sample[][] = [];
 
   #scheduled: ScheduledWrite | undefined;
   readonly #rescheduled = new Notifier();
@@ -163,7 +158,7 @@ export class Checkpointer {
 
   /** Whether a checkpoint has yet to look up pulled revisions. */
   get hasEchoes(): boolean {
-    return this.#options.getEchoes()?.isEmpty === false;
+    return this.#options.unconfirmed.hasEchoes;
   }
 
   /** Why the last checkpoint of a local source could not be written, if it could not. */
@@ -246,23 +241,8 @@ export class Checkpointer {
   /** Call this at the end of the feed. From then on, skipped changes get a prompt checkpoint. */
   markCaughtUp(): void {
     this.#hasCaughtUp = true;
-    this.#options.getEchoes()?.markCaughtUp();
+    this.#options.unconfirmed.echoes?.markCaughtUp();
     this.#options.feedGuard.markCaughtUp();
-  }
-
-  /** Adds revisions that a remote target has, for the restore check of the next checkpoint. */
-  addSamples(samples: Sample[]): void {
-    if (samples.length === 0 || !this.#targetStore?.database.isRemote) return;
-    this.#samples.push(samples);
-    this.#targetStore.addRevisions(samples);
-  }
-
-  /** Adds rows of the source's feed, for the restore check while its checkpoint reads are stale. */
-  addSourceChanges(changes: DocLeaves[]): void {
-    const { source } = this.#options;
-    // The app's own `changes` may decrypt IDs, and a lookup would reveal them.
-    if (!source.isRemote || !source.isUnmodified('changes')) return;
-    this.#sourceStore?.addRevisions(leavesOfAll(changes.slice(-MAX_SAMPLED_REVISIONS)));
   }
 
   /** Schedules a checkpoint at `seq`, up to which every change must be confirmed, or an echo. */
@@ -295,11 +275,11 @@ export class Checkpointer {
     const sourceStore = this.#sourceStore;
     const expected = sourceStore?.lastKnown;
     if (!sourceStore || !expected) return;
-    const { restoreDetector, onError, signal } = this.#options;
+    const { unconfirmed, onError, signal } = this.#options;
     const check = async (stored: CheckpointDoc | undefined) => {
       // A write in the meantime has made the same check, and `stored` may be from before it.
       if (sourceStore.lastKnown === expected && !signal.aborted)
-        await restoreDetector.checkDocument(sourceStore, stored, signal);
+        await unconfirmed.checkDocument(sourceStore, stored);
     };
     sourceStore.peek().then(check).catch(onError);
   }
@@ -320,8 +300,8 @@ export class Checkpointer {
   }
 
   /** Like {@link flush}, but only if the target has revisions that no checkpoint covers yet. */
-  async flushUncovered(): Promise<void> {
-    if (this.#samples.length > 0 || this.hasEchoes) await this.flush();
+  async flushUnconfirmed(): Promise<void> {
+    if (!this.#options.unconfirmed.isEmpty) await this.flush();
   }
 
   /** Like {@link flush}, but only if there are echoes, and without holding back uploads. */
@@ -427,18 +407,16 @@ export class Checkpointer {
   }
 
   async #write(scheduled: ScheduledWrite): Promise<void> {
-    const { restoreDetector, ownCheckpoint, getEchoes } = this.#options;
+    const { unconfirmed, ownCheckpoint } = this.#options;
     this.#scheduled = undefined;
     this.#lastWriteAt = performance.now();
     const position = this.#position;
-    const samples = [...this.#samples];
-    const echoCheck = getEchoes()?.takeCheck();
+    const confirmation = unconfirmed.takeConfirmation();
     await this.#expireOutdatedReads();
 
     // The target comes first, so that the source's document can only be ahead after a restore.
-    const isTargetWritten = await this.#writeTarget(position, samples, echoCheck, scheduled);
-    await echoCheck?.finish();
-    this.#samples.splice(0, samples.length);
+    const isTargetWritten = await this.#writeTarget(position, confirmation, scheduled);
+    await confirmation.finish();
     if (!isTargetWritten) {
       this.#isPositionSaved = false;
       return;
@@ -448,7 +426,7 @@ export class Checkpointer {
     ownCheckpoint?.record(this.#sessionId, position.last_seq);
     scheduled.onWritten?.(this.fingerprint);
     for (const store of [this.#targetStore, this.#sourceStore]) {
-      if (store) await restoreDetector.resetIfReadsAreFresh(store);
+      if (store) await unconfirmed.afterCheckpoint(store);
     }
   }
 
@@ -461,37 +439,28 @@ export class Checkpointer {
   }
 
   /**
-   * Writes the target's document, checks the samples, and starts a small lookup of echoes.
+   * Writes the target's document, and begins the confirmation.
    *
    * A replication resumes at the earlier of the two checkpoints. So if a local source keeps one, it
-   * is safe to check the samples alongside the write, which saves a round trip. Otherwise, they
-   * have to be checked first.
+   * is safe to confirm revisions alongside the write. Otherwise, that has to come first.
    *
    * @returns False if conflicts prevented the write.
    */
   async #writeTarget(
     position: CheckpointPosition,
-    samples: Sample[][],
-    echoCheck: EchoCheck | undefined,
+    confirmation: Confirmation,
     { isAwaited }: ScheduledWrite,
   ): Promise<boolean> {
     const targetStore = this.#targetStore;
     if (!targetStore) return true;
-    const { restoreDetector, prepareQuorumCheck, signal } = this.#options;
     const hasLocalCheckpoint = this.#writableSourceStore?.database.isRemote === false;
-    const checkSamples = restoreDetector.prepareSampleCheck(samples, signal);
+    // On the plain route, nothing would retry a write that a proxy rejects as parallel.
+    const mayOverlap = hasLocalCheckpoint && !targetStore.database.needsSequentialRequests;
     const check = async (stored: CheckpointDoc | undefined) => {
       await this.#checkWrite(targetStore, stored);
-      const checking = checkSamples();
-      // On the plain route, nothing would retry a write that a proxy rejects as parallel.
-      if (!hasLocalCheckpoint || targetStore.database.needsSequentialRequests) await checking;
-      else echoCheck?.startIfSmall();
+      await confirmation.begin({ mayOverlap });
     };
-    const checkQuorum = prepareQuorumCheck();
-    const isWritten = await targetStore.write(position, { check, competesWithUploads: !isAwaited });
-    await checkQuorum?.();
-    await checkSamples();
-    return isWritten;
+    return targetStore.write(position, { check, competesWithUploads: !isAwaited });
   }
 
   async #writeSource(position: CheckpointPosition): Promise<void> {
@@ -531,8 +500,8 @@ export class Checkpointer {
    * @throws {RestartRequiredError} if the new checkpoint could cover changes that were not written.
    */
   async #checkWrite(store: CheckpointStore, stored: CheckpointDoc | undefined): Promise<void> {
-    const { restoreDetector, feedGuard, signal } = this.#options;
-    await restoreDetector.checkDocument(store, stored, signal);
+    const { unconfirmed, feedGuard, signal } = this.#options;
+    await unconfirmed.checkDocument(store, stored);
     // The app's `since` must not make later replications skip changes if this one never started.
     if (this.#isOverwriting && signal.aborted) {
       throw new RestartRequiredError('sinceNotStored', 'the replication has ended');

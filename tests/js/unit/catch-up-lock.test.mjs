@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CatchUpLock } from '../../../js/replication/tabs/catch-up-lock.js';
+import { CatchUpLock } from '../../../js/extensions/tabs/catch-up-lock.js';
 import { sleep } from '../../../js/util/async.js';
 import '../../support/virtual-time.mjs';
 

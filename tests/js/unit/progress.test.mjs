@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ProgressMeter } from '../../../js/core/progress.js';
+import { ProgressMeter } from '../../../js/extensions/status/progress-meter.js';
 import { RevisionSet } from '../../../js/protocol/revision-set.js';
 
 const row = (id, ...revs) => ({ id, leaves: revs.map((rev) => ({ id, rev })) });

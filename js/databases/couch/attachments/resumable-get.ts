@@ -100,7 +100,7 @@ export class ResumableGet {
     start: AttachmentBuffer | undefined,
   ): Promise<ResponseBody> {
     const { log } = this.#context.source;
-    const { progress } = this.#context.stats;
+    const { onDownload } = this.#context;
     const wholeBody = await request.readWhole(async () => readUnlessStream(response));
     // PouchDB would store this `Blob` as it is.
     if (wholeBody && !isBytes(wholeBody)) {
@@ -115,7 +115,11 @@ export class ResumableGet {
           onData(chunk.length);
           buffer.push(chunk);
           this.#hasReceivedData = true;
-          progress.recordArrived(this.#stub.digest, buffer.byteLength);
+          onDownload?.({
+            type: 'fileArriving',
+            digest: this.#stub.digest,
+            byteCount: buffer.byteLength,
+          });
         }
       });
     } catch (error) {

@@ -197,7 +197,7 @@ export class CouchDownloader implements Downloader {
     downloads: DocumentDownload[],
     byteCount: number,
   ): Promise<void> {
-    const { target, stats } = this.#context;
+    const { target, onDownload } = this.#context;
     const incomplete = downloads.filter(
       ({ isRead, lacksAttachments }) => isRead && lacksAttachments,
     );
@@ -209,11 +209,11 @@ export class CouchDownloader implements Downloader {
     for (const download of incomplete) {
       download.recordSharing(sharingDocs);
       const leaves = download.listLackingFiles();
-      for (const lacking of leaves) stats.progress.expectFiles(lacking);
+      for (const lacking of leaves) onDownload?.({ type: 'filesExpected', lacking });
       if (this.#options.defersFiles && leaves.some(({ isLarge }) => isLarge))
         download.defer(leaves);
     }
-    stats.progress.recordRead(downloads.length, byteCount);
+    onDownload?.({ type: 'documentsRead', count: downloads.length, byteCount });
     planned.report(downloads, ({ plannerOutcome }) => plannerOutcome, byteCount);
   }
 
@@ -247,7 +247,7 @@ export class CouchDownloader implements Downloader {
       settings: { kind: 'attachment', ...defaultDownloadLimits() },
       sizeOf: (stub) => totalStubBytes([stub]),
       send: async (planned) => {
-        await download.fetchAttachment(stubs.indexOf(planned.item), { source, stats, planned });
+        await download.fetchAttachment(stubs.indexOf(planned.item), { ...this.#context, planned });
         planned.report(planned.items);
       },
       stats,

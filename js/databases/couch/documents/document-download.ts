@@ -4,11 +4,16 @@
 // They arrive with stubs. The data of each comes from the target if that has the same
 // bytes, and otherwise from the request that the planner chooses.
 import { inspectError, revisionError } from '../../../core/errors.js';
-import type { LackingFiles } from '../../../core/progress.js';
 import type { BinaryData } from '../../../platform/binary.js';
 import { isWrapped } from '../../../pouchdb-internals/wrappers.js';
 import { attachmentsOf, isCompressibleType, revisionOf } from '../../../protocol/revisions.js';
-import type { Attachment, Doc, DocLeaves, RevisionRef } from '../../../protocol/types.js';
+import type {
+  Attachment,
+  Doc,
+  DocLeaves,
+  RevisionRef,
+  LackingFiles,
+} from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';
 import { flatMap } from '../../../util/lists.js';
 import { setAttachmentData, totalStubBytes } from '../../common/attachment-stubs.js';

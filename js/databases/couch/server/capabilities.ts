@@ -12,8 +12,7 @@ import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
 /** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
-export type Feature =
-  'ownFeed' | 'largePages' | 'optionalInfo' | 'attachmentLookup' | 'compressedUpload';
+export type Feature = 'ownFeed' | 'largePages' | 'optionalInfo' | 'attachmentLookup';
 
 const capabilitiesByInstance = new WeakMap<PouchInstance, Capabilities>();
 

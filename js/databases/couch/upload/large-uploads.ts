@@ -1,6 +1,6 @@
 // Predicts which uploads would have large files, for the `filesLast` option. Attachments that the
 // server already has do not count, because they are sent as stubs.
-import type { LackingFiles } from '../../../core/progress.js';
+import type { LackingFiles } from '../../../protocol/types.js';
 import { attachmentsOf } from '../../../protocol/revisions.js';
 import { toLackingFiles } from '../../common/lacking-files.js';
 import type { WriteRequest } from '../../common/transfer.js';

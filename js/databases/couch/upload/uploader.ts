@@ -9,14 +9,17 @@ import { RestartRequiredError } from '../../../core/restarts.js';
 import { isPermanent } from '../../../http/error-classes.js';
 import { retryAfterOf } from '../../../http/retry-after.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
-import type { DiffFunction } from '../../../protocol/diff-result.js';
 import type { BulkDocsResult, Doc, WholeDocument } from '../../../protocol/types.js';
-import type { TransferSettings, WriteFunction, WriteRequest } from '../../common/transfer.js';
+import type {
+  TransferSettings,
+  WriteFunction,
+  WriteRequest,
+  SendUpload,
+} from '../../common/transfer.js';
 import type { WriteTally } from '../../common/write-tally.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server } from '../server/server.js';
-import { type BulkDocsRequest, UploadCompressor } from './upload-compressor.js';
 import { UploadEncoder } from './upload-encoding.js';
 import { copyWithStubs, removeCopies } from './upload-stubs.js';
 
@@ -26,17 +29,12 @@ const OPERATION = 'Writing documents';
 class OutdatedJobError extends Error {}
 
 type UploadJob = Job<WholeDocument>;
-type UploadRequest = PlannedRequest<WholeDocument>;
+type PlannedUpload = PlannedRequest<WholeDocument>;
 
-export function createUploadFunction(
-  target: Server,
-  settings: TransferSettings,
-  diff: DiffFunction,
-): WriteFunction {
-  const compressor = new UploadCompressor(target, settings, diff);
+export function createUploadFunction(target: Server, settings: TransferSettings): WriteFunction {
   return async (tally, request) => {
     const stubCopies = await copyWithStubs(tally.unsent.flat(), target, request);
-    const upload = new Upload({ ...settings, ...request, target, compressor, tally, stubCopies });
+    const upload = new Upload({ ...settings, ...request, target, tally, stubCopies });
     const batchSize = settings.options.batch_size ?? BUILTIN_BATCH_SIZE;
     for (const documents of splitAtDesignDocs(tally.unsent, batchSize))
       await upload.sendInOrder(documents);
@@ -45,7 +43,6 @@ export function createUploadFunction(
 
 interface UploadOptions extends TransferSettings, WriteRequest {
   target: Server;
-  compressor: UploadCompressor;
   tally: WriteTally;
   /**
    * Copies with stubs, by their originals. A copy is removed unless the server accepts it, so that
@@ -111,7 +108,7 @@ class Upload {
     await job.run(documents);
   }
 
-  async #send(job: UploadJob, request: UploadRequest): Promise<void> {
+  async #send(job: UploadJob, request: PlannedUpload): Promise<void> {
     const { target, tally, stubCopies, stats } = this.#options;
     const { failureCount } = target;
     const docs = request.items.flat();
@@ -136,18 +133,19 @@ class Upload {
   }
 
   /** Returns the results of the rejected documents. */
-  async #postBulkDocs(job: UploadJob, request: UploadRequest): Promise<BulkDocsResult[]> {
-    const { target, compressor, stubCopies, stats, signal } = this.#options;
+  async #postBulkDocs(job: UploadJob, request: PlannedUpload): Promise<BulkDocsResult[]> {
+    const { target, wrapUpload, stubCopies, stats, signal } = this.#options;
     const docs = request.items.flat().map((doc) => stubCopies.get(doc) ?? doc);
-    const post: BulkDocsRequest['post'] = async (body, headers) => {
+    const send: SendUpload = async ({ body: content, headers }) => {
+      const body = Array.isArray(content) ? content.join('') : content;
       const settings = { operation: OPERATION, isUpload: true, headers };
       const response = await request.postJson('_bulk_docs', body, settings);
       stats.recordBytesSent(body.length);
       return findRejections(response, docs, { operation: OPERATION, url: target.baseUrl });
     };
-    const jsonParts = await this.#encoder.encode(docs);
-    const endUpload = (error: unknown) => job.end(error);
-    return compressor.send({ docs, jsonParts, signal, post, endUpload });
+    const body = await this.#encoder.encode(docs);
+    const abandon = (error: unknown) => job.end(error);
+    return (wrapUpload?.(send) ?? send)({ docs, body, signal, abandon });
   }
 
   /** Ends the job, so that the next one sends these documents with the data of their attachments. */

@@ -1,0 +1,32 @@
+// Decides which of the revisions that the server lacks are reported to the app. The others stay
+// recorded as missing, because a restore check would otherwise take them for lost.
+import pMap from 'p-map';
+import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
+import { MAX_CONCURRENT_TREE_READS } from '../../databases/pouch/pouch-source.js';
+import { RevisionSet } from '../../protocol/revision-set.js';
+import type { RevisionRef } from '../../protocol/types.js';
+import type { UploadRecordStore } from './record-store.js';
+
+/**
+ * Returns the revisions that are unsaved work. Two kinds are not, and would be pending for ever:
+ *
+ * - A design document that the server has denied. Every index is a design document, and CouchDB
+ *   only accepts those from admins.
+ * - A leaf without a local body.
+ */
+export async function selectUnsaved(
+  local: PouchDatabase,
+  recordStore: UploadRecordStore,
+  missing: RevisionRef[],
+): Promise<RevisionRef[]> {
+  if (missing.length === 0) return [];
+  const records = await recordStore.read();
+  const denied = new RevisionSet(
+    records.missing.filter(({ isDeniedDesignDoc }) => isDeniedDesignDoc),
+  );
+  const candidates = missing.filter((revision) => !denied.has(revision));
+  const lacksBody = await pMap(candidates, (leaf) => local.isLeafWithoutBody(leaf), {
+    concurrency: MAX_CONCURRENT_TREE_READS,
+  });
+  return candidates.filter((_, index) => !lacksBody[index]);
+}

@@ -1,0 +1,179 @@
+// Updates the upload records with the server's responses during one pass over the local changes
+// feed.
+import type { WriteResult } from '../../pipeline/writer.js';
+import { isDenial } from '../../core/errors.js';
+import { confirmLoss } from '../../databases/checks/lost-revisions.js';
+import type { FeedOptions } from '../../protocol/changes.js';
+import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.js';
+import { isDesignDocId } from '../../protocol/paths.js';
+import { RevisionSet } from '../../protocol/revision-set.js';
+import { leavesOfAll, revisionOf } from '../../protocol/revisions.js';
+import { seqNumber } from '../../protocol/sequences.js';
+import type { BulkDocsResult, Change, RevisionRef, Seq } from '../../protocol/types.js';
+import { flatMap } from '../../util/lists.js';
+import type { RecordUpdate } from './record-store.js';
+import { UploadRecordView } from './record-view.js';
+import type { RemoteState } from './remote-state.js';
+import { scopeOf } from '../../protocol/scope.js';
+
+/** With more chunks of hashes than this, asking the server is cheaper than reading them. */
+const MAX_CHUNKS_PER_EDIT = 1;
+
+/** Returns the revisions that a result of `bulkDocs` reports as denied. */
+export function deniedRevisions(
+  revisions: RevisionRef[],
+  results: BulkDocsResult[],
+): RevisionRef[] {
+  const denials = results.filter(isDenial);
+  return revisions.filter((revision) => isListedIn(denials, revision));
+}
+
+/** Whether another replication or tab may just have transferred one of these changes. */
+export async function mayServerHave(
+  remoteState: RemoteState,
+  pushOptions: FeedOptions,
+  changes: Change[],
+): Promise<boolean> {
+  const recordStore = await remoteState.recordStore();
+  const { chunkSeqs } = await recordStore.read();
+  if (chunkSeqs.length > MAX_CHUNKS_PER_EDIT) return true;
+  const records = await new UploadRecordView(recordStore, scopeOf(pushOptions)).load();
+  return changes.some((change) => leavesOnServer(change, records).length > 0);
+}
+
+/** For each batch, call `recordDiff`, then `recordWrite` for each write, and then `advance`. */
+export class PushTracker {
+  readonly #remoteState: RemoteState;
+  readonly #scope: string;
+  readonly #start: number;
+  #position: number;
+  #isStale = false;
+  /** The upload records from before the pass. They are only kept until the pass has caught up. */
+  #earlierRecords: UploadRecordView | undefined;
+  /** The leaves of the current batch that the server has not confirmed. */
+  #unconfirmed = new RevisionSet();
+
+  /** @param since - The local sequence at which the pass starts. */
+  constructor(remoteState: RemoteState, pushOptions: FeedOptions, since: Seq) {
+    this.#remoteState = remoteState;
+    this.#scope = scopeOf(pushOptions);
+    this.#start = seqNumber(since);
+    this.#position = this.#start;
+  }
+
+  /** The local sequence up to which the pass is finished. */
+  get position(): number {
+    return this.#position;
+  }
+
+  /**
+   * Loads the existing upload records. Until {@link markCaughtUp} is called, {@link recordDiff}
+   * uses them to detect that the server has lost a revision.
+   */
+  async loadEarlierRecords(): Promise<void> {
+    const recordStore = await this.#remoteState.recordStore();
+    this.#earlierRecords = await new UploadRecordView(recordStore, this.#scope).load();
+  }
+
+  markCaughtUp(): void {
+    this.#earlierRecords = undefined;
+  }
+
+  /** Stops recording, because the responses of this pass may be from before a restore. */
+  markStale(): void {
+    this.#isStale = true;
+  }
+
+  /** Starts a batch by noting which of its leaves the diff did not confirm. */
+  async recordDiff(changes: Change[], diff: DiffResult): Promise<void> {
+    this.#unconfirmed = new RevisionSet(unconfirmedLeaves(changes, diff));
+    const records = this.#earlierRecords;
+    if (!records || this.#unconfirmed.isEmpty) return;
+    const recordedLeaves = flatMap(changes, (change) => leavesOnServer(change, records));
+    const notFound = recordedLeaves.filter((leaf) => this.#unconfirmed.has(leaf));
+    // A push only reads confirmed changes again if its checkpoint is missing or has gone back.
+    const loss = await confirmLoss(this.#remoteState.remote, notFound, { isSuspected: true });
+    if (loss !== 'lost') return;
+    this.#earlierRecords = undefined;
+    await this.#remoteState.handleRestore();
+  }
+
+  /** Makes the changes of this pass pending, because a response has missed its quorum. */
+  handleLostQuorum(): Promise<void> {
+    return this.#remoteState.handleLostQuorum(this.#start);
+  }
+
+  /** Records the server's response to a part of the batch. */
+  async recordWrite({ docs, results, present = [] }: WriteResult): Promise<void> {
+    for (const revision of present) this.#unconfirmed.delete(revision);
+    const rejections = results.filter(({ error }) => error);
+    // If a wrapper of the target has renamed documents, it is unknown which ones were rejected.
+    if (rejections.some(({ id }) => !docs.some(({ _id }) => _id === id))) return;
+
+    const dropped = await this.#remoteState.remote.findDropped(docs);
+    const revisions = docs.map(revisionOf);
+    const missing = revisions.filter(
+      (revision) => isListedIn(rejections, revision) || dropped.has(revision),
+    );
+    for (const revision of revisions) this.#unconfirmed.delete(revision);
+    for (const revision of missing) this.#unconfirmed.add(revision);
+    // Store a denial now: the batch may never finish, and an earlier confirmation must not stay
+    // valid.
+    if (missing.length > 0) await this.#record({ missing }, this.#position);
+    await this.recordDenied(deniedRevisions(missing, results));
+  }
+
+  /** Notes which of these denied revisions are design documents, which then stop being pending. */
+  async recordDenied(revisions: RevisionRef[]): Promise<void> {
+    const designDocs = revisions.filter(({ id }) => isDesignDocId(id));
+    const missing = designDocs.map((revision) => ({ ...revision, isDeniedDesignDoc: true }));
+    if (missing.length > 0) await this.#record({ missing }, this.#position);
+  }
+
+  /**
+   * Finishes a batch, or advances past changes that needed no work.
+   *
+   * @param seq - `undefined` while another tab may still write at earlier sequences.
+   */
+  async advance(changes: Change[], seq: Seq | undefined): Promise<void> {
+    const unconfirmed = this.#unconfirmed;
+    this.#unconfirmed = new RevisionSet();
+    // While the watermark cannot advance, every push reads the same rows. Store their hashes once.
+    const records = seq === undefined ? this.#earlierRecords : undefined;
+    const isRecorded = (change: Change) =>
+      records !== undefined && leavesOnServer(change, records).length === change.leaves.length;
+    const newChanges = changes.filter((change) => !isRecorded(change));
+    const position = seq === undefined ? this.#position : seqNumber(seq);
+    const missing = unconfirmed.list();
+    await this.#record({ ...presentLeaves(newChanges, unconfirmed), missing }, position);
+  }
+
+  /** Records that the server now has all leaves of these finished changes, except `missing`. */
+  async recordPresent(changes: Change[], missing: RevisionRef[]): Promise<void> {
+    await this.#record(presentLeaves(changes, new RevisionSet(missing)), this.#position);
+  }
+
+  async #record(update: RecordUpdate, newPosition: number): Promise<void> {
+    const recordStore = await this.#remoteState.recordStore();
+    if (this.#isStale) return;
+    const range = { from: this.#position, to: newPosition };
+    await recordStore.record({ ...update, scope: this.#scope, range });
+    this.#position = newPosition;
+  }
+}
+
+/** A result without a `rev` applies to all revisions of its document. */
+function isListedIn(results: BulkDocsResult[], revision: RevisionRef): boolean {
+  return results.some(({ id, rev = revision.rev }) => id === revision.id && rev === revision.rev);
+}
+
+function leavesOnServer(change: Change, records: UploadRecordView): RevisionRef[] {
+  return change.leaves.filter((leaf) => records.isOnServer(leaf, change.seq));
+}
+
+function presentLeaves(changes: Change[], unconfirmed: RevisionSet): RecordUpdate {
+  return {
+    present: leavesOfAll(changes).filter((leaf) => !unconfirmed.has(leaf)),
+    presentSeq: changes.reduce((max, { seq }) => Math.max(max, seqNumber(seq)), 0),
+  };
+}

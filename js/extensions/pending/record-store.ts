@@ -1,0 +1,296 @@
+// Stores the upload records: `_local` documents that list which local revisions are confirmed to be
+// in one remote database. `pendingUploads` is computed from them. A checkpoint is not enough,
+// because it also advances past denied documents.
+//
+// - A watermark is a local sequence. Every leaf up to it is on the server, or is listed as missing.
+// - Missing revisions are those that the server has denied, or that a comparison did not find
+//   there. They take precedence over watermarks and hashes.
+// - Hashes identify revisions after the watermark that the server has, mostly pulled ones. They are
+//   deleted once the watermark advances past their revisions. Older hashes are moved to separate
+//   chunk documents.
+//
+// Watermarks and missing revisions share one document, so they change atomically. If a confirmed
+// upload cannot be stored, its document stays pending. If a denial or a restore cannot be stored,
+// the records are deleted.
+import pLimit from 'p-limit';
+import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../../databases/pouch/plugin-docs.js';
+import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
+import type { RevisionRef } from '../../protocol/types.js';
+import { isArrayOf, isNumber } from '../../util/guards.js';
+import { emitRecordsChange } from './record-events.js';
+import {
+  addHashes,
+  addLastPulled,
+  addMissing,
+  advanceWatermark,
+  clearRecords,
+  createEmptyState,
+  createEpoch,
+  discardAfter,
+  dropOldestChunks,
+  markWritten,
+  type MissingRevision,
+  nextChunkNumber,
+  parseUploadRecords,
+  removeMissing,
+  type UploadRecords,
+  watermarkOf,
+} from './records.js';
+import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
+
+/** Hashes move to a chunk at this count, because the main document is rewritten often. */
+const HASHES_PER_CHUNK = 1_000;
+
+/**
+ * Limits the hash chunks to about 70 MB. Only a database that never pushes reaches this limit. Its
+ * oldest chunk is then dropped.
+ */
+const MAX_CHUNKS = 4_096;
+
+/** The revisions that a replication or a comparison found present or missing on the server. */
+export interface RecordUpdate {
+  scope?: string;
+  /** Revisions that the server has. */
+  present?: RevisionRef[];
+  /** The highest local sequence of `present`. Without it, no hashes are stored. */
+  presentSeq?: number;
+  /** `present` has come from the server, so it is not an upload that may lack a quorum. */
+  isPulled?: boolean;
+  missing?: MissingRevision[];
+  /** Every leaf of the scope after `from` and up to `to` is on the server or listed as missing. */
+  range?: { from: number; to: number };
+}
+
+type StateChange = (state: UploadRecords) => void | Promise<void>;
+
+/**
+ * The keys of stores whose records are out of date but not deleted yet. They are read as empty.
+ */
+const invalidStoreKeys = new Set<string>();
+
+/**
+ * Reads and updates the upload records for one remote database. Updates never reject, because a
+ * full disk must not stop a push.
+ */
+export class UploadRecordStore {
+  readonly #local: PouchDatabase;
+  readonly #docId: string;
+  /** Identifies the records across all PouchDB instances of one local database. */
+  readonly #key: string;
+  /** Runs the updates of both directions of a `sync` one after the other. */
+  readonly #enqueueUpdate = pLimit(1);
+
+  /**
+   * @param remoteUrl - The canonical URL of the remote database.
+   * @param remoteId - The result of the remote database's `id()`. It changes if the server is
+   *   replaced.
+   */
+  constructor(local: PouchDatabase, remoteUrl: string, remoteId: string) {
+    this.#local = local;
+    this.#docId = `_local/fast-sync-uploads/${encodeURIComponent(remoteUrl)}/${encodeURIComponent(remoteId)}`;
+    this.#key = `${this.#docId} ${local.pouch.adapter} ${local.pouch.name}`;
+  }
+
+  async read(): Promise<UploadRecords> {
+    if (invalidStoreKeys.has(this.#key)) return createEmptyState();
+    return parseUploadRecords(await readLocalDoc(this.#local, this.#docId));
+  }
+
+  /** Returns the hashes of a chunk, or `undefined` if it was deleted. */
+  async readChunk(chunkNumber: number): Promise<number[] | undefined> {
+    const { number, hashes } = await readLocalDoc(this.#local, this.#chunkId(chunkNumber));
+    return number === chunkNumber && isArrayOf(hashes, isNumber) ? hashes : undefined;
+  }
+
+  /** Applies an update. The watermark only advances if `range` starts at or before it. */
+  record(update: RecordUpdate): Promise<void> {
+    const { scope = UNFILTERED_SCOPE, present = [], presentSeq, missing = [], range } = update;
+    const rangeStart = range?.from ?? 0;
+    const change: StateChange = async (state) => {
+      if (state.lacksQuorum && !update.isPulled) {
+        if (range?.from === 0) state.watermarks = { [scope]: 0, ...state.watermarks };
+        if (!addMissing(state, missing, scope, rangeStart)) discardAfter(state, rangeStart);
+        return;
+      }
+      const previousWatermark = watermarkOf(state, scope);
+      const wasListedAsMissing = removeMissing(state, present);
+      if (state.missing.length > 0) {
+        const ids = new Set([...present, ...missing].map(({ id }) => id));
+        const related = state.missing.filter(({ id }) => ids.has(id));
+        await this.#removeNonLeaves(state, related);
+      }
+
+      const hasRoom = addMissing(state, missing, scope, rangeStart);
+      if (!hasRoom) {
+        clearRecords(state, { [scope]: Math.min(previousWatermark, rangeStart) });
+      } else if (range && range.from <= watermarkOf(state, scope)) {
+        advanceWatermark(state, scope, range.to);
+      }
+
+      if (update.isPulled) addLastPulled(state, present);
+      if (presentSeq !== undefined && (presentSeq > previousWatermark || wasListedAsMissing)) {
+        await this.#addHashes(state, present, presentSeq);
+      }
+    };
+    return this.#update(change, { revokesConfirmations: missing.length > 0 });
+  }
+
+  /**
+   * Advances a watermark over changes that are covered by earlier records.
+   *
+   * @param epoch - The epoch when those records were read. If they were cleared since, nothing
+   *   changes.
+   */
+  compact(scope: string, seq: number, epoch: number): Promise<void> {
+    return this.#update((state) => {
+      if (state.epoch === epoch) advanceWatermark(state, scope, seq);
+    });
+  }
+
+  /**
+   * Records which of the last pulled revisions were written, and returns the others.
+   *
+   * @throws if the local database cannot be read.
+   */
+  async confirmWrites(): Promise<RevisionRef[]> {
+    const { lastPulled } = await this.read();
+    const unconfirmed = lastPulled.filter(({ isWritten }) => !isWritten);
+    const trees = await Promise.all(unconfirmed.map(({ id }) => this.#local.readRevisionTree(id)));
+    const written = unconfirmed.filter(({ rev }, index) => trees[index]?.has(rev));
+    if (written.length > 0) await this.#update((state) => markWritten(state, written));
+    return unconfirmed.filter((revision) => !written.includes(revision));
+  }
+
+  /** Deletes the records of missing revisions that are no longer leaves. */
+  removeObsolete(): Promise<void> {
+    return this.#update((state) => this.#removeNonLeaves(state, state.missing));
+  }
+
+  /**
+   * Clears all confirmed uploads, because the server has lost documents. The server's checkpoint
+   * does not show which ones: a repair or another push may have uploaded earlier changes after the
+   * backup was taken.
+   */
+  clear(): Promise<void> {
+    return this.#update((state) => discardAfter(state, 0), { revokesConfirmations: true });
+  }
+
+  /**
+   * Stops recording confirmations until {@link resume} is called, because the server has no quorum.
+   *
+   * @param seq - The confirmations after this sequence are discarded.
+   */
+  suspend(seq: number): Promise<void> {
+    const change: StateChange = (state) => {
+      discardAfter(state, seq);
+      state.lacksQuorum = true;
+    };
+    return this.#update(change, { revokesConfirmations: true });
+  }
+
+  resume(): Promise<void> {
+    return this.#update((state) => {
+      state.lacksQuorum = false;
+    });
+  }
+
+  /**
+   * @param revokesConfirmations - Whether the change marks confirmed revisions as unconfirmed. If
+   *   such a change cannot be stored, the records are deleted.
+   */
+  async #update(change: StateChange, { revokesConfirmations = false } = {}): Promise<void> {
+    const { log, pendingWrites } = this.#local;
+    const runUpdate = async () => {
+      if (invalidStoreKeys.has(this.#key)) await this.#discardInvalid();
+      try {
+        await this.#apply(change);
+      } catch (error) {
+        log.warn('Recording uploads failed; documents may be reported as pending', error);
+        if (revokesConfirmations) await this.#invalidate();
+      }
+    };
+    const runLocked = () => this.#local.withLock(this.#docId, 'exclusive', runUpdate);
+    const update = pendingWrites.add(this.#enqueueUpdate(runLocked));
+    await update.catch(log.ignoreFailureOf('Deleting the upload records'));
+  }
+
+  async #apply(change: StateChange): Promise<void> {
+    let hasChanged = false;
+    let droppedChunks = { from: 0, to: 0 };
+    await upsertLocalDoc(this.#local, this.#docId, async (doc) => {
+      const before = parseUploadRecords(doc);
+      const state = { ...before };
+      await change(state);
+      droppedChunks = { from: before.firstChunk, to: state.firstChunk };
+      // Most changes add hashes, which shows without serializing them.
+      hasChanged =
+        state.hashes.length !== before.hashes.length ||
+        JSON.stringify(state) !== JSON.stringify(before);
+      state.epoch ||= createEpoch();
+      return hasChanged ? state : undefined;
+    });
+    if (!hasChanged) return;
+    emitRecordsChange(this.#local.pouch);
+    await this.#deleteChunks(droppedChunks.from, droppedChunks.to);
+  }
+
+  /**
+   * Deletes the records, which usually works even on a full disk. If it fails, the next update
+   * tries again.
+   */
+  async #invalidate(): Promise<void> {
+    invalidStoreKeys.add(this.#key);
+    emitRecordsChange(this.#local.pouch);
+    await this.#delete();
+  }
+
+  /** Unlike a deletion, discarding keeps the scopes, so that the next push compares their changes. */
+  async #discardInvalid(): Promise<void> {
+    try {
+      await this.#apply((state) => discardAfter(state, 0));
+      invalidStoreKeys.delete(this.#key);
+    } catch (error) {
+      this.#local.log.debug('Discarding the upload records failed; deleting them', error);
+      await this.#delete();
+    }
+  }
+
+  async #delete(): Promise<void> {
+    const state = parseUploadRecords(await readLocalDoc(this.#local, this.#docId));
+    await removeLocalDoc(this.#local, this.#docId);
+    invalidStoreKeys.delete(this.#key);
+    await this.#deleteChunks(state.firstChunk, nextChunkNumber(state));
+  }
+
+  /** Deletes the chunks from `from` up to but excluding `to`. */
+  async #deleteChunks(from: number, to: number): Promise<void> {
+    for (let chunkNumber = from; chunkNumber < to; chunkNumber++) {
+      await removeLocalDoc(this.#local, this.#chunkId(chunkNumber));
+    }
+  }
+
+  async #removeNonLeaves(state: UploadRecords, records: RevisionRef[]): Promise<void> {
+    const trees = await Promise.all(records.map(({ id }) => this.#local.readRevisionTree(id)));
+    removeMissing(
+      state,
+      records.filter(({ rev }, index) => !trees[index]?.get(rev)?.isLeaf),
+    );
+  }
+
+  async #addHashes(state: UploadRecords, revisions: RevisionRef[], seq: number): Promise<void> {
+    if (revisions.length === 0) return;
+    addHashes(state, revisions, seq);
+    if (state.hashes.length < HASHES_PER_CHUNK) return;
+
+    const chunk = { number: nextChunkNumber(state), hashes: state.hashes };
+    await upsertLocalDoc(this.#local, this.#chunkId(chunk.number), () => chunk);
+    state.chunkSeqs = [...state.chunkSeqs, state.hashesSeq];
+    state.hashes = [];
+    if (state.chunkSeqs.length === MAX_CHUNKS) dropOldestChunks(state, 1);
+  }
+
+  /** Chunk IDs are reused, so that chunks left over from a crash cannot accumulate. */
+  #chunkId(chunkNumber: number): string {
+    return `${this.#docId}/${chunkNumber % MAX_CHUNKS}`;
+  }
+}

@@ -1,0 +1,141 @@
+// The points at which an extension takes part in one attempt of a replication. For how it gets
+// there, see replication/extension.ts.
+//
+// Hooks run one after the other, in the order of the extensions. All but `onEvent` and `wrapUpload`
+// are awaited, and one that throws fails the attempt. `afterWrite`, `onDoubt` and `onEvent` may be
+// called after the attempt has ended, because what they report has happened nevertheless.
+import type { ChangesPage } from '../databases/common/changes-reader.js';
+import type { DownloadEvent } from '../databases/common/downloader.js';
+import type { SendUpload } from '../databases/common/transfer.js';
+import type { DiffResult } from '../protocol/diff-result.js';
+import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
+import type { WriteResult } from './writer.js';
+
+type Done = Promise<void> | void;
+
+export interface Hooks {
+  /** No request has been sent yet. Return a wait if somebody else works on the same checkpoint. */
+  beforeStart?(): Promise<StartWait | undefined>;
+  /**
+   * The feed is being read from its beginning, and its diffs wait for this hook. `transfer` writes
+   * documents ahead of the others, without events, and returns the revisions that the target has.
+   */
+  beforeFeed?(transfer: (changes: Change[]) => Promise<RevisionRef[]>): Done;
+  /** The checkpoints have been read, and no batch has been taken. */
+  afterStart?(start: Start): Done;
+  /** The loop has taken a batch. The page at the end of the feed is an empty one. */
+  beforeBatch?(batch: BatchInfo): Done;
+  afterDiff?(changes: Change[], diff: DiffResult): Done;
+  beforeWrite?(docs: Doc[]): Done;
+  /** A part of a batch was written or has failed. Its `change` event follows. */
+  afterWrite?(result: WriteResult): Done;
+  /** A batch is finished, or changes needed none. Their checkpoint is at most scheduled. */
+  afterAdvance?(advance: Advance): Done;
+  /** The feed has no more changes at the moment. */
+  afterCatchUp?(): Done;
+  /** A one-shot replication has emitted `paused`, and is about to emit `complete`. */
+  beforeComplete?(): Done;
+
+  /** The server may not have what it has confirmed. */
+  onDoubt?(doubt: Doubt): Done;
+  /** Return true if the target may have these new edits, so that they are compared first. */
+  mayTargetHave?(changes: Change[]): Promise<boolean>;
+  /** Returns what sends an upload of the planned route, in place of `send`. */
+  wrapUpload?(send: SendUpload): SendUpload;
+  /** Must not throw. */
+  onEvent?(event: HookEvent): void;
+}
+
+export interface StartWait {
+  /** The attempt only reads checkpoints until then. With true, it reads them again afterwards. */
+  finished: Promise<boolean>;
+}
+
+export interface Start {
+  /** The ID of the checkpoint documents. */
+  replicationId: string;
+  /** The sequence that both checkpoints have reached, or 0. */
+  checkpointSeq: Seq;
+  /** Where the feed starts. That is later if an earlier attempt has left documents waiting. */
+  since: Seq;
+  /** Both checkpoints have a session in common, so this replication has run before. */
+  sharesSession: boolean;
+  /** The server's checkpoint is behind the local one, which `onDoubt` has reported. */
+  wasServerBehind: boolean;
+  checkpoints: CheckpointControl;
+}
+
+/** `Checkpointer` documents the members. */
+export interface CheckpointControl {
+  readonly hasEchoes: boolean;
+  flush(options: { isAwaited: boolean }): Promise<void>;
+  flushUnconfirmed(): Promise<void>;
+}
+
+export interface BatchInfo {
+  readonly page: ChangesPage;
+  /** Where the changes come from. Deferred ones have already been transferred in the background. */
+  readonly origin: 'feed' | 'retries' | 'deferred';
+}
+
+export interface Advance {
+  /** Those of the batch. Empty if changes were filtered out, or postponed as echoes. */
+  changes: Change[];
+  /** Every change up to here is written, denied or waiting. `undefined` if that has not moved. */
+  seq: Seq | undefined;
+  /** The batch has emptied the feed. */
+  isCaughtUp: boolean;
+}
+
+export type Doubt =
+  /** Unless it is confirmed, the cause may be a stale replica, a cache or a purge. */
+  | { type: 'restored'; isConfirmed: boolean }
+  /** A write got status 202, so one node of a cluster may hold its only copy. */
+  | { type: 'noQuorum' };
+
+/** The last event of a replication, and its argument. */
+export type Outcome =
+  { event: 'complete'; value: { status: string } } | { event: 'error'; value: Error };
+
+export type HookEvent =
+  | DownloadEvent
+  /** Revisions are known that the target lacks. */
+  | { type: 'transferring' }
+  /** One response of the target has confirmed these revisions. */
+  | { type: 'written'; revisions: RevisionRef[] }
+  /** The number of changes that are left has changed without a batch. */
+  | { type: 'remaining'; changeCount: number }
+  /** Requests are still being retried after several seconds, or a document keeps failing. */
+  | { type: 'requestsFailing' | 'documentFailing'; error: Error | null }
+  /** PouchDB's built-in replicator continues, and only `ended` follows. */
+  | { type: 'handedOver' }
+  /** The replication is about to emit its last event. Only its last attempt gets this. */
+  | { type: 'ended'; outcome: Outcome };
+
+/** The hooks of all extensions for one attempt. */
+export class HookList {
+  readonly #list: Hooks[];
+
+  constructor(list: Hooks[] = []) {
+    this.#list = list;
+  }
+
+  has(name: keyof Hooks): boolean {
+    return this.#list.some((hooks) => hooks[name] !== undefined);
+  }
+
+  /** Calls one hook of each extension, and returns their results. */
+  async run<Result>(call: (hooks: Hooks) => Promise<Result> | Result): Promise<Result[]> {
+    const results: Result[] = [];
+    for (const hooks of this.#list) results.push(await call(hooks));
+    return results;
+  }
+
+  notify(event: HookEvent): void {
+    for (const hooks of this.#list) hooks.onEvent?.(event);
+  }
+
+  wrapUpload(send: SendUpload): SendUpload {
+    return this.#list.reduce((inner, hooks) => hooks.wrapUpload?.(inner) ?? inner, send);
+  }
+}

@@ -1,0 +1,80 @@
+// The seam between a replication and its extensions. The core keeps documents safe with none of
+// them, and imports none. api/extensions.ts lists them, and pipeline/hooks.ts has their hooks.
+import type { StatsCollector } from '../core/stats.js';
+import type { TransferContext } from '../pipeline/context.js';
+import type { Hooks } from '../pipeline/hooks.js';
+import type { WaitingDocuments } from '../pipeline/waiting-documents.js';
+import type {
+  EventEmitter,
+  PouchInstance,
+  ReplicateOptions,
+} from '../pouchdb-internals/members.js';
+import type { Options } from '../public-types.js';
+import type { Replication } from './emitters.js';
+import type { ServerPair } from './server-pair.js';
+
+/**
+ * @example
+ * ```ts
+ * export const denialLog: Extension = {
+ *   attach: ({ context }) => ({
+ *     afterWrite({ results }) {
+ *       for (const { id } of results.filter(isDenial)) context.log.debug(`${id} was denied`);
+ *     },
+ *   }),
+ * };
+ * ```
+ */
+export interface Extension {
+  /** Runs before `replicate()` or `sync()` returns. The result's members are added to `fastSync`. */
+  describe?(call: Call): object;
+  /**
+   * Runs at the start of each attempt of each direction, and returns the hooks for that attempt.
+   * State that outlives it belongs in a `WeakMap`, by `call` or by `direction`.
+   */
+  attach(attempt: AttemptView): Hooks | undefined;
+}
+
+/** One call of `replicate()` or `sync()`. */
+export interface Call {
+  /** The object that the app holds. */
+  readonly emitter: EventEmitter;
+  /** A `sync` has a second direction, with the same databases in reverse. */
+  readonly directions: [CallDirection] | [CallDirection, CallDirection];
+  readonly pluginOptions: Options;
+}
+
+export interface CallDirection {
+  readonly source: PouchInstance;
+  readonly target: PouchInstance;
+  readonly options: ReplicateOptions;
+  readonly stats: StatsCollector;
+  /** Emits PouchDB's events for this direction. */
+  readonly replication: Replication;
+}
+
+/** What an extension may see and do in an attempt. */
+export interface AttemptView {
+  readonly call: Call;
+  readonly direction: CallDirection;
+  /** The opened databases, the options and the log. */
+  readonly context: Omit<TransferContext, 'hooks'>;
+  /** `undefined` unless one database is local, and the other one is a server. */
+  readonly pair: ServerPair | undefined;
+  readonly waiting: Pick<WaitingDocuments, 'has' | 'hasDeferred' | 'heldDeletionIds'>;
+  /** An earlier attempt of this direction has failed or was restarted. */
+  readonly isRetry: boolean;
+  /** Aborts when the attempt ends. */
+  readonly signal: AbortSignal;
+  /** Ends the attempt, and starts another one. The reason is logged. */
+  readonly restart: (reason: string) => void;
+  /** Tells the call that the server has lost revisions. It may be used after the attempt. */
+  readonly reportRestore: () => void;
+  /** Keeps the push of a `sync` from waiting for its pull. It may be used after the attempt. */
+  readonly startPushNow: () => void;
+}
+
+/** Returns the direction that uploads to a server, if there is one. Of two, it is the first. */
+export function pushOf({ directions }: Call): CallDirection | undefined {
+  return directions.find(({ target }) => target._remote);
+}
