@@ -68,7 +68,7 @@ export default {
       comment:
         'This code works with any database. What it needs belongs in js/databases/database.ts.',
       severity: 'error',
-      from: { path: '^js/(pipeline/|databases/(checks|common)/|databases/database\\.ts$)' },
+      from: { path: '^js/(pipeline/|databases/common/|databases/(?!open)[^/]+$)' },
       to: { path: '^js/databases/(couch/|pouch/|open\\.ts$)' },
     },
     ...layerRules,

@@ -2,10 +2,10 @@
 // index.ts documents it.
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
-import { hasWriteQuorum } from '../databases/checks/write-quorum.js';
 import type { Database } from '../databases/database.js';
 import { withDatabase } from '../databases/open.js';
 import { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { hasWriteQuorum } from '../databases/server-checks.js';
 import { assertLocal, assertRemote, assertValid, scanPending } from '../pending/find-pending.js';
 import { compareLeaves, type ComparisonParams } from '../pending/leaf-comparison.js';
 import { RemoteState } from '../pending/remote-state.js';

@@ -85,7 +85,7 @@ export abstract class Database {
 
   // The connection
 
-  /** The number of responses with status 202. See write-quorum.ts. */
+  /** The number of responses with status 202. See server-checks.ts. */
   get quorumMissCount(): number {
     return this.#quorumMissCount;
   }
@@ -242,7 +242,7 @@ export abstract class Database {
 
   /**
    * Requests a few revisions or their descendants, without retries. The result is that of `bulkGet`,
-   * and is not validated. Only for CouchDB: see lost-revisions.ts.
+   * and is not validated. Only for CouchDB: see server-checks.ts.
    *
    * @param operation - What the request is for. Used in error messages.
    */

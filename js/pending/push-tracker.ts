@@ -1,7 +1,7 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
 import { isDenial } from '../core/errors.js';
-import { confirmLoss } from '../databases/checks/lost-revisions.js';
+import { confirmLoss } from '../databases/server-checks.js';
 import type { BatchWriteResult } from '../pipeline/batch.js';
 import type { UploadHints } from '../pipeline/diff-shortcuts.js';
 import type { FeedOptions } from '../protocol/changes.js';

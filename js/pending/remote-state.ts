@@ -1,13 +1,12 @@
 // Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
 import { hasStatus } from '../core/errors.js';
-import { findLoss, type LossOptions } from '../databases/checks/lost-revisions.js';
-import { hasWriteQuorum } from '../databases/checks/write-quorum.js';
 import type { Database } from '../databases/database.js';
 import { isLocal, serverOf } from '../databases/open.js';
 import { cacheServer, loadCachedServer } from '../databases/pouch/known-servers.js';
 import { createFilteredQuery } from '../databases/pouch/page-query.js';
 import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { findLoss, hasWriteQuorum, type LossOptions } from '../databases/server-checks.js';
 import { mayBeOutage } from '../http/error-classes.js';
 import type { DatabaseArgument, ReplicateOptions } from '../pouchdb-internals/members.js';
 import { leavesOf } from '../protocol/revisions.js';

@@ -7,13 +7,13 @@
 // small asynchronous steps (`binaryMd5` in pouchdb-md5), which only overlap within one write.
 import { builtinReadSize } from '../core/options.js';
 import { totalBytesOf } from '../core/progress.js';
-import type {
-  Downloader,
-  DownloaderOptions,
-  FetchJob,
-  FetchResult,
+import {
+  type Downloader,
+  type DownloaderOptions,
+  type FetchJob,
+  type FetchResult,
+  mergeResults,
 } from '../databases/common/downloader.js';
-import { mergeResults } from '../databases/common/fetch-results.js';
 import { maxBufferBytesOf } from '../databases/common/read-sizer.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';

@@ -2,7 +2,7 @@
 // ends with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
 //
 // The comparison of pulled revisions is only postponed. See replication/echoes.ts.
-import { totalStubBytes } from '../databases/common/attachment-stubs.js';
+import { totalStubBytes } from '../databases/common/attachments.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
 import { attachmentsOf, leavesOfAll } from '../protocol/revisions.js';

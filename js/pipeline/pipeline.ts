@@ -9,14 +9,14 @@ import {
   type FeedPage,
   FIRST_PAGE_ROWS,
 } from '../databases/common/changes-reader.js';
-import type {
-  Downloader,
-  DownloaderOptions,
-  FetchJob,
-  FetchResult,
+import {
+  type Downloader,
+  type DownloaderOptions,
+  type FetchJob,
+  type FetchResult,
+  withWholeDocuments,
 } from '../databases/common/downloader.js';
 import { FailureRun } from '../databases/common/failure-run.js';
-import { withWholeDocuments } from '../databases/common/fetch-results.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { hasOpenIndex } from '../pouchdb-internals/indexes.js';

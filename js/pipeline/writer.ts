@@ -1,8 +1,12 @@
 // Writes documents to the target with `new_edits: false`, which keeps their revisions and
 // histories.
 import type { LackingFiles } from '../core/progress.js';
-import type { WriteFunction, WriteRequest } from '../databases/common/transfer.js';
-import { type Sample, WriteTally } from '../databases/common/write-tally.js';
+import {
+  type Sample,
+  type WriteFunction,
+  type WriteRequest,
+  WriteTally,
+} from '../databases/common/transfer.js';
 import type { Method } from '../pouchdb-internals/members.js';
 import { isWrapped } from '../pouchdb-internals/wrappers.js';
 import type { DiffFunction } from '../protocol/diff-result.js';

@@ -7,8 +7,7 @@
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
 import { hasStatus, isLockout, RestartRequiredError } from '../core/errors.js';
-import type { Interruption } from '../databases/common/changes-reader.js';
-import { FeedLogin } from '../databases/common/feed-login.js';
+import { FeedLogin, type Interruption } from '../databases/common/changes-reader.js';
 import type { Server } from '../databases/couch/server/server.js';
 import { serverOf } from '../databases/open.js';
 import { type CachedServer, loadCachedServer } from '../databases/pouch/known-servers.js';

@@ -4,13 +4,13 @@
 // checkpoint passes it. If one is lost, the push restarts, and compares everything in order.
 import { RestartRequiredError } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
-import { findUnlisted } from '../databases/checks/listed-revisions.js';
+import { serverOf } from '../databases/open.js';
 import {
   confirmLoss,
   findMissing,
+  findUnlisted,
   MAX_CONFIRMING_READS,
-} from '../databases/checks/lost-revisions.js';
-import { serverOf } from '../databases/open.js';
+} from '../databases/server-checks.js';
 import type { PulledPage, PulledRevisions } from '../pending/pulled-revisions.js';
 import { unconfirmedLeaves } from '../pending/push-tracker.js';
 import { batchSizeOf } from '../pipeline/batch-limits.js';

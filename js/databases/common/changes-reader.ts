@@ -1,9 +1,18 @@
-// The interface with which the changes feed of a database is read.
+// The interface with which the changes feed of a database is read, and what its readers share.
+import { WithheldEventsError } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import type { StatsCollector } from '../../core/stats.js';
+import type { ChangesFeed, ChangesResult } from '../../pouchdb-internals/members.js';
 import type { ChangesOptions } from '../../protocol/changes.js';
 import type { Change, FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
-import type { FeedLogin } from './feed-login.js';
+import {
+  cancelledError,
+  createDeferred,
+  Notifier,
+  onAbort,
+  throwIfAborted,
+} from '../../util/async.js';
 
 /** Rows of the first page from a server. It is small, because nothing else can start before it. */
 export const FIRST_PAGE_ROWS = 1_000;
@@ -13,6 +22,15 @@ export const MAX_LISTING_DELAY_MS = 250;
 
 /** Rows of later pages. They are large, because each one costs a round trip. */
 export const MAX_PAGE_ROWS = 4_000;
+
+/** How long an asynchronous wrapper may take for the next event, if the result has more rows. */
+const LATE_EVENT_MS = 1_000;
+
+/** How far PouchDB's replicator reads ahead of its writes: the default of `batches_limit`. */
+const BUILTIN_BATCHES_AHEAD = 10;
+
+/** How long PouchDB's replicator takes for a batch on a slow link: six requests in a row. */
+const BUILTIN_BATCH_MS = 2_000;
 
 export interface Interruption {
   /** A request got no response, or a 5xx status. */
@@ -89,4 +107,100 @@ export interface ChangesReader {
    * @param isNewNetwork - A request in flight is known to be dead.
    */
   pollNow(isNewNetwork: boolean): void;
+}
+
+/**
+ * Lets the first request for a feed show that a password is valid, in place of PouchDB's `GET /db`.
+ * No other request may be sent until then, because each would count as a failed login.
+ */
+export class FeedLogin {
+  readonly #outcome = createDeferred<{ error: unknown } | undefined>();
+  #isAccepted = false;
+
+  /** @param signal - Makes the login fail. */
+  constructor(signal: AbortSignal) {
+    onAbort(signal, () => this.fail(cancelledError()));
+  }
+
+  /** Resolves with the failure, or with `undefined` once the password is accepted. */
+  get outcome(): Promise<{ error: unknown } | undefined> {
+    return this.#outcome.promise;
+  }
+
+  get isAccepted(): boolean {
+    return this.#isAccepted;
+  }
+
+  /** Call this when the headers of a successful response have arrived. */
+  accept(): void {
+    this.#isAccepted = true;
+    this.#outcome.resolve(undefined);
+  }
+
+  /** Does nothing after {@link accept}. */
+  fail(error: unknown): void {
+    this.#outcome.resolve({ error });
+  }
+}
+
+/**
+ * Returns how long to wait for an event, in milliseconds. PouchDB's replicator would still accept it
+ * while it writes the preceding batches. After a fallback to it, those are written already.
+ *
+ * @param earlierRows - The number of rows that the reader has returned so far.
+ * @param batchSize - The app's `batch_size`, if it has set one.
+ */
+export function lateEventWaitMs(earlierRows: number, batchSize = BUILTIN_BATCH_SIZE): number {
+  const batchCount = Math.min(Math.ceil(earlierRows / batchSize), BUILTIN_BATCHES_AHEAD);
+  return LATE_EVENT_MS + batchCount * BUILTIN_BATCH_MS;
+}
+
+/**
+ * Both should remove `doc` from the row, as PouchDB's replicator does. Otherwise, transform-pouch
+ * transforms it again for the result.
+ */
+export interface RowListeners {
+  onRow: (row: RawFeedRow, pending?: number) => void;
+  /** Receives further events after {@link readFeed} has resolved. The result lacks their rows. */
+  onLateRow: (row: RawFeedRow) => void;
+}
+
+/**
+ * Takes the rows of a `db.changes()` call from its `change` events, as PouchDB's replicator does. A
+ * wrapper may hide or transform rows there, and leave the call's result as it is. Resolves with that
+ * result, after the events.
+ *
+ * @param waitMs - From {@link lateEventWaitMs}.
+ * @throws {WithheldEventsError} if there are fewer events than rows.
+ */
+export async function readFeed(
+  feed: ChangesFeed,
+  { onRow, onLateRow }: RowListeners,
+  waitMs: number,
+  signal: AbortSignal,
+): Promise<ChangesResult> {
+  const received = new Notifier();
+  let rowCount = 0;
+  let isWaiting = true;
+  const receive = (row: RawFeedRow, pending?: number) => {
+    rowCount += 1;
+    if (isWaiting) onRow(row, pending);
+    else onLateRow(row);
+    received.notifyAll();
+  };
+  feed.on?.('change', receive);
+  const result = await feed;
+  // A cancelled feed has no results.
+  throwIfAborted(signal);
+  if (!feed.on) result.results.forEach((row) => receive(row));
+
+  let previousCount: number | undefined;
+  while (rowCount < result.results.length && rowCount !== previousCount) {
+    previousCount = rowCount;
+    await received.wait(signal, waitMs);
+  }
+  throwIfAborted(signal);
+  if (rowCount < result.results.length) throw new WithheldEventsError();
+  isWaiting = false;
+  return result;
 }

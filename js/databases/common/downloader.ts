@@ -1,8 +1,12 @@
-// The interface with which the documents of a database are read, with their attachments.
+// The interface with which the documents of a database are read, with their attachments, and the
+// functions that create and combine its results.
+import { revisionError } from '../../core/errors.js';
 import type { LackingFiles } from '../../core/progress.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
+import type { RevisionOutcome } from '../../protocol/bulk-get-results.js';
 import type { DiffResult } from '../../protocol/diff-result.js';
 import type { Change, Doc, DocLeaves, RevisionRef } from '../../protocol/types.js';
+import { flatMap } from '../../util/lists.js';
 
 export interface DownloaderOptions {
   /** While this returns true, the target is not searched for attachments. */
@@ -96,3 +100,49 @@ export type Undelivered =
   | { reason: 'failed'; revision: RevisionRef; error: Error }
   /** It was left for later, because its document has large files. */
   | ({ reason: 'deferred' } & LackingFiles);
+
+export function mergeResults(results: FetchResult[]): FetchResult {
+  return {
+    docs: flatMap(results, ({ docs }) => docs),
+    undelivered: results.flatMap(({ undelivered }) => undelivered),
+  };
+}
+
+/** Removes the leaves of each document of which another leaf has to wait. */
+export function withWholeDocuments(result: FetchResult): FetchResult {
+  const waiting = result.undelivered.filter(({ reason }) => reason !== 'omitted');
+  if (waiting.length === 0) return result;
+  const waitingIds = new Set(waiting.map(({ revision }) => revision.id));
+  return { ...result, docs: result.docs.filter(({ _id }) => !waitingIds.has(_id)) };
+}
+
+export function missingOf({ undelivered }: FetchResult): Undelivered[] {
+  return undelivered.filter(({ reason }) => reason === 'missing');
+}
+
+/** What a response says about a revision. */
+export interface RevisionRead {
+  revision: RevisionRef;
+  outcome: RevisionOutcome;
+}
+
+export function toResult(reads: RevisionRead[]): FetchResult {
+  const result: FetchResult = { docs: [], undelivered: [] };
+  for (const { revision, outcome } of reads) addOutcome(result, revision, outcome);
+  return result;
+}
+
+export function addOutcome(
+  result: FetchResult,
+  revision: RevisionRef,
+  outcome: RevisionOutcome,
+): void {
+  if (outcome.type === 'found') result.docs.push(...outcome.docs);
+  else if (outcome.type === 'error')
+    result.undelivered.push({
+      reason: 'failed',
+      revision,
+      error: revisionError(revision, outcome.error),
+    });
+  else result.undelivered.push({ reason: outcome.type, revision });
+}

@@ -1,10 +1,12 @@
 // What the diffs and the writes of a database have in common.
+import { isDenial } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import type { StatsCollector } from '../../core/stats.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
-import type { Doc, RevisionRef } from '../../protocol/types.js';
+import { toErrorResult } from '../../protocol/bulk-docs.js';
+import { groupLeaves, revisionOf } from '../../protocol/revisions.js';
+import type { BulkDocsResult, Doc, RevisionRef, WholeDocument } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
-import type { WriteTally } from './write-tally.js';
 
 /** The settings of one direction of a replication. */
 export interface TransferSettings {
@@ -30,3 +32,101 @@ export interface WriteRequest {
 
 /** Writes the unsent documents of a tally. Rejects if that ends early. */
 export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<void>;
+
+/** A revision that a server is known to have had. Checkpoints use samples to detect a restore. */
+export interface Sample extends RevisionRef {
+  /** The server's `failureCount` before it was uploaded. Absent if it needed no upload. */
+  failuresBeforeUpload?: number;
+}
+
+export interface TallyOptions {
+  /** These documents are sent last, and not at all once another one has failed. */
+  deletionIds: ReadonlySet<string> | undefined;
+  /** Receives the documents that each response has confirmed. */
+  onResponse: (writtenDocs: Doc[]) => void;
+  /** Is not called for a denial, or if no document is left to write. */
+  onFirstFailure: ((failure: BulkDocsResult) => void) | undefined;
+}
+
+/**
+ * Tracks which documents of one write the target has responded for, and which may be sent next.
+ */
+export class WriteTally {
+  readonly #options: TallyOptions;
+  readonly #unresolved: Set<Doc>;
+  readonly #results: BulkDocsResult[] = [];
+  readonly #samples: Sample[] = [];
+  #hasFailure = false;
+
+  constructor(docs: Doc[], options: TallyOptions) {
+    this.#options = options;
+    const deletions = docs.filter((doc) => this.#isDeletion(doc));
+    const others = docs.filter((doc) => !this.#isDeletion(doc));
+    this.#unresolved = new Set([...others, ...deletions]);
+  }
+
+  /** The documents that {@link maySend} allows, in the order of writing. */
+  get unsent(): WholeDocument[] {
+    return groupLeaves(Array.from(this.#unresolved)).filter((leaves) => this.maySend(leaves));
+  }
+
+  get isComplete(): boolean {
+    return this.#unresolved.size === 0;
+  }
+
+  /** The results in the format of `bulkDocs`. */
+  get results(): BulkDocsResult[] {
+    return [...this.#results];
+  }
+
+  /** One accepted revision for each upload. */
+  get samples(): Sample[] {
+    return [...this.#samples];
+  }
+
+  isUnresolved(doc: Doc): boolean {
+    return this.#unresolved.has(doc);
+  }
+
+  /** Ask this right before each request. */
+  maySend([doc]: WholeDocument): boolean {
+    return this.isUnresolved(doc) && !(this.#hasFailure && this.#isDeletion(doc));
+  }
+
+  /** Records the result of a `bulkDocs` call, which lists the documents that were rejected. */
+  recordResponse(docs: Doc[], results: BulkDocsResult[]): void {
+    this.#resolve(docs, results);
+    const rejectedIds = new Set(results.filter(({ error }) => error).map(({ id }) => id));
+    this.#options.onResponse(docs.filter(({ _id }) => !rejectedIds.has(_id)));
+  }
+
+  /**
+   * Like {@link recordResponse}, for a server. It also takes a sample.
+   *
+   * @param failuresBeforeUpload - The server's `failureCount` when the request was sent.
+   */
+  recordUpload(docs: Doc[], rejections: BulkDocsResult[], failuresBeforeUpload: number): void {
+    const accepted = docs.find(({ _id }) => !rejections.some(({ id }) => id === _id));
+    if (accepted) this.#samples.push({ ...revisionOf(accepted), failuresBeforeUpload });
+    this.recordResponse(docs, rejections);
+  }
+
+  /** Records that the request for this single document keeps failing. */
+  recordFailure(leaves: WholeDocument, error: unknown): void {
+    const results = leaves.map((doc) => toErrorResult(revisionOf(doc), error));
+    this.#resolve(leaves, results);
+  }
+
+  #resolve(docs: readonly Doc[], results: BulkDocsResult[]): void {
+    for (const doc of docs) this.#unresolved.delete(doc);
+    this.#results.push(...results);
+    const failure = results.find((row) => row.error && !isDenial(row));
+    if (!failure || this.#hasFailure) return;
+    this.#hasFailure = true;
+    if (this.unsent.length > 0) this.#options.onFirstFailure?.(failure);
+  }
+
+  #isDeletion({ _id }: Doc): boolean {
+    return this.#options.deletionIds?.has(_id) ?? false;
+  }
+}

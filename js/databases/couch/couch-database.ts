@@ -26,10 +26,10 @@ import { CouchDownloader } from './documents/couch-downloader.js';
 import { CouchChangesReader } from './feed/couch-changes-reader.js';
 import { listPriorityDocs } from './feed/priority-rows.js';
 import { WrappedChangesReader } from './feed/wrapped-changes-reader.js';
-import { lookUp, postOnce } from './post-once.js';
+import { lookUp, postOnce } from './job.js';
 import { createServerDiff, postRevsDiff } from './revs-diff.js';
 import { Server } from './server/server.js';
-import { findLargeUploads } from './upload/large-uploads.js';
+import { findLargeUploads } from './upload/upload-stubs.js';
 import { createUploadFunction } from './upload/uploader.js';
 
 const PRIMING = 'Priming the preflight cache';

@@ -10,6 +10,7 @@ import type {
   JobHost,
   JobKind,
   JobPriority,
+  Lookup,
   ReadSettings,
   RequestPlan,
 } from '../../../pkg/engine.js';
@@ -28,8 +29,10 @@ import { CutoffError } from '../../http/body.js';
 import { classifyError, hasErrorClass, responseStatusOf } from '../../http/error-classes.js';
 import type { Work, WorkKind } from '../../http/failure-clock.js';
 import { retryAfterOf } from '../../http/retry-after.js';
+import type { RequestBody } from '../../http/types.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { isWrapped } from '../../pouchdb-internals/wrappers.js';
+import type { BulkGetEntry } from '../../protocol/types.js';
 import {
   cancelledError,
   createChildController,
@@ -37,7 +40,7 @@ import {
   onAbort,
 } from '../../util/async.js';
 import { PlannedRequest } from './planned-request.js';
-import type { Server } from './server/server.js';
+import type { JsonRequest, Server } from './server/server.js';
 
 /** Over HTTP/1.1, browsers open this many connections to a server. Node has no limit. */
 const BROWSER_CONNECTIONS = 6;
@@ -300,4 +303,39 @@ export function defaultReadSettings(server: Server): JobPriority & DownloadLimit
     streamsResults: server.transport.streamsResponses && !isWrapped(server.pouch, 'bulkGet'),
     maxFailures: undefined,
   };
+}
+
+/**
+ * Sends a small POST whose body is JSON, without retries. It passes through the planner, so that it
+ * waits while the server throttles. See {@link Server.requestJson}.
+ */
+export async function postOnce(
+  server: Server,
+  path: string,
+  body: RequestBody,
+  request: JsonRequest,
+): Promise<Record<string, unknown>> {
+  let response = {};
+  const job = new Job<string>({
+    server,
+    settings: { kind: 'postOnce' },
+    send: async (planned) => {
+      response = await planned.postJson(path, body, { timeoutMs: undefined, ...request });
+      planned.report(planned.items);
+    },
+    signal: server.client.signal,
+  });
+  await job.run([path]);
+  return response;
+}
+
+/** Like {@link postOnce}, for an optional `_bulk_get` whose query the engine chooses. */
+export async function lookUp(
+  server: Server,
+  lookup: Lookup,
+  docs: BulkGetEntry[],
+  request: JsonRequest,
+): Promise<Record<string, unknown>> {
+  const path = `_bulk_get?${plannerOf(server.pouch).queryOf(lookup)}`;
+  return postOnce(server, path, JSON.stringify({ docs }), { ...request, isOptional: true });
 }

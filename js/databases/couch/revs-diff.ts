@@ -2,14 +2,16 @@
 // See https://docs.couchdb.org/en/stable/api/database/misc.html#db-revs-diff
 import type { StatsCollector } from '../../core/stats.js';
 import { toErrorResult } from '../../protocol/bulk-docs.js';
-import { type DiffFunction, missingInFeedOrder } from '../../protocol/diff-result.js';
+import {
+  type DiffFunction,
+  missingInFeedOrder,
+  parseRevsDiff,
+} from '../../protocol/diff-result.js';
 import { createDictionary, toRevsDiffRequest } from '../../protocol/revisions.js';
-import { parseRevsDiff } from '../../protocol/revs-diff.js';
 import type { BulkDocsResult, RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
 import { utf8Length } from '../../util/json.js';
-import { Job } from './job.js';
+import { Job, postOnce } from './job.js';
 import type { PlannedRequest } from './planned-request.js';
-import { postOnce } from './post-once.js';
 import type { Server } from './server/server.js';
 
 const PATH = '_revs_diff';

@@ -1,6 +1,6 @@
 // A planned download, whose response is read while it arrives. It reports its progress to the
 // planner, and fails if no data arrives for too long.
-import { abortedError, type RequestContext } from '../../core/errors.js';
+import { abortedError, badShapeError, type RequestContext } from '../../core/errors.js';
 import type { StatsCollector } from '../../core/stats.js';
 import {
   bodyOf,
@@ -12,7 +12,11 @@ import {
 } from '../../http/body.js';
 import { Deadline } from '../../http/deadline.js';
 import { hasErrorClass, isTimeout, markAsNetworkError } from '../../http/error-classes.js';
-import type { AdapterInit, HttpResponse } from '../../http/types.js';
+import { type AdapterInit, type HttpResponse, JSON_HEADERS } from '../../http/types.js';
+import { yieldToEventLoop } from '../../platform/environment.js';
+import { isBulkGetResult } from '../../protocol/bulk-get-results.js';
+import type { BulkGetEntry, BulkGetResult } from '../../protocol/types.js';
+import { isArrayOf } from '../../util/guards.js';
 import type { PlannedRequest } from './planned-request.js';
 import type { Server } from './server/server.js';
 
@@ -140,4 +144,46 @@ export class StreamedRequest {
       throw error;
     }
   }
+}
+
+/** Consecutive results of a response. */
+export interface ResultsPart {
+  results: BulkGetResult[];
+  byteCount: number;
+  /** The response has ended without an error. */
+  isLast: boolean;
+}
+
+export function bulkGetInit(
+  docs: BulkGetEntry[],
+  accept = 'application/json',
+): Partial<AdapterInit> {
+  const headers = { ...JSON_HEADERS, accept };
+  return { method: 'POST', body: JSON.stringify({ docs }), settings: { headers } };
+}
+
+/**
+ * Reads the JSON response to a `_bulk_get` request while it arrives, and passes the results to
+ * `onPart`. A slow or truncated response has several parts.
+ *
+ * @throws {CutoffError} if the response exceeds the planner's limit.
+ * @throws {FastSyncError} if it is invalid or incomplete.
+ */
+export async function streamResults(
+  request: StreamedRequest,
+  response: HttpResponse,
+  onPart: (part: ResultsPart) => void,
+): Promise<void> {
+  const { context } = request;
+  const onResults = (results: unknown, byteCount: number, isLast = false) => {
+    request.assertActive();
+    if (!isArrayOf(results, isBulkGetResult))
+      throw badShapeError(context, 'the response has no valid `results`');
+    onPart({ results, byteCount, isLast });
+  };
+  const earlyResults = { onResults, maxBytes: request.maxResponseBytes, cutsOff: true };
+  const text = await request.read((onData) => streamText(response, onData, earlyResults));
+  const body = parseJsonResponse(response, text, context);
+  await yieldToEventLoop();
+  onResults(body.error ? undefined : body.results, text.length, true);
 }

@@ -11,8 +11,14 @@ import { RevisionSet } from '../../protocol/revision-set.js';
 import { groupRevisions, leavesOf, leavesOfAll, revisionOf } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { DocLeaves, RevisionRef } from '../../protocol/types.js';
-import type { FetchResult, RefreshOptions, Undelivered } from '../common/downloader.js';
-import { mergeResults, missingOf, toResult } from '../common/fetch-results.js';
+import {
+  type FetchResult,
+  mergeResults,
+  missingOf,
+  type RefreshOptions,
+  toResult,
+  type Undelivered,
+} from '../common/downloader.js';
 import { createFilteredQuery } from './page-query.js';
 import { MAX_CONCURRENT_TREE_READS, type PouchSource } from './pouch-source.js';
 

@@ -17,9 +17,10 @@ import {
   type ChangesReader,
   type FeedOptions,
   type FeedPage,
+  lateEventWaitMs,
   MAX_LISTING_DELAY_MS,
+  readFeed,
 } from '../common/changes-reader.js';
-import { lateEventWaitMs, readFeed } from '../common/read-feed.js';
 import { PageQuery, type QueryResult } from './page-query.js';
 import type { PouchSource } from './pouch-source.js';
 

@@ -12,27 +12,46 @@ import {
 import { isHtml } from '../../http/types.js';
 import { type BinaryData, byteLengthOf } from '../../platform/binary.js';
 import { hasSafeDocumentPath } from '../../protocol/paths.js';
-import { attachmentsOf, groupRevisions, revisionOf } from '../../protocol/revisions.js';
-import type { Attachment, Doc, RevisionRef } from '../../protocol/types.js';
-import { throwIfAborted } from '../../util/async.js';
+import {
+  attachmentsOf,
+  generationOf,
+  groupRevisions,
+  revisionOf,
+} from '../../protocol/revisions.js';
+import type { Attachment, Doc, DocLeaves, RevisionRef } from '../../protocol/types.js';
+import { awaitLater, throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
-import { readAttachment, setAttachmentData } from '../common/attachment-stubs.js';
-import type {
-  Downloader,
-  DownloaderOptions,
-  FetchJob,
-  FetchResult,
-  Refresh,
-  Undelivered,
+import {
+  findReusable,
+  MIN_LARGE_BYTES,
+  readAttachment,
+  restoreAttachments,
+  setAttachmentData,
+  startsAsHtml,
+  toLackingFiles,
+  totalStubBytes,
+} from '../common/attachments.js';
+import {
+  type Downloader,
+  type DownloaderOptions,
+  type FetchJob,
+  type FetchResult,
+  mergeResults,
+  missingOf,
+  type Refresh,
+  type Undelivered,
+  withWholeDocuments,
 } from '../common/downloader.js';
 import { maxBufferBytesOf } from '../common/read-sizer.js';
-import { restoreAttachments } from '../common/repair-attachments.js';
-import { findReusable } from '../common/reuse-attachments.js';
-import { startsAsHtml } from '../common/sniff-html.js';
 import type { DownloadContext } from '../database.js';
-import { PouchFetchJob } from './fetch-job.js';
 import type { PouchSource } from './pouch-source.js';
 import { RevisionQueue } from './revision-queue.js';
+
+/** The share of the `maxBufferBytes` option for the attachments of a group of several documents. */
+const BUFFER_SHARE_PER_GROUP = 1 / 2;
+
+/** How often a document may be replaced while its attachments are read. Then it awaits a retry. */
+const MAX_REFRESHES = 5;
 
 type PouchContext = DownloadContext & { source: PouchSource };
 
@@ -66,7 +85,7 @@ export class PouchDownloader implements Downloader {
     this.#queue.enqueue(documents);
     return new PouchFetchJob(documents, {
       context: this.#context,
-      fetchNext: (maxCount, waitForAll) => this.#queue.take(maxCount, waitForAll),
+      queue: this.#queue,
       complete: (docs) => this.addAttachments(docs),
       refresh,
     });
@@ -148,6 +167,147 @@ export class PouchDownloader implements Downloader {
     // If a proxy may have altered the path, a 404 does not mean that the revision is missing.
     if (source.isRemote && !hasSafeDocumentPath(id)) return false;
     return source.pouch.get(id, { rev }).then(() => false, isMissingRevision);
+  }
+}
+
+interface FetchJobOptions {
+  context: PouchContext;
+  queue: RevisionQueue;
+  /** Replaces the stubs with data, in place. The result keeps the order of the documents. */
+  complete: (docs: Doc[]) => Promise<FetchResult>;
+  refresh?: Refresh;
+}
+
+interface Group {
+  readonly docs: Doc[];
+  stubBytes: number;
+  completion?: Promise<FetchResult>;
+  isComplete?: boolean;
+}
+
+/**
+ * Delivers the documents of one batch, ready to be written.
+ *
+ * A read limits the size of the documents, but not that of attachments which are still stubs. So
+ * its result is divided into groups, and the next groups are completed while one is written.
+ * Those that are complete by then are delivered together, because PouchDB hashes the attachments of
+ * one write concurrently.
+ */
+class PouchFetchJob implements FetchJob {
+  readonly #options: FetchJobOptions;
+  readonly #maxBufferBytes: number;
+  readonly #documents: readonly DocLeaves[];
+  #unfetchedCount: number;
+  /** The documents of the latest read that are not delivered yet. */
+  #groups: Group[] = [];
+
+  constructor(documents: readonly DocLeaves[], options: FetchJobOptions) {
+    this.#options = options;
+    this.#maxBufferBytes = maxBufferBytesOf(options.context.pluginOptions);
+    this.#documents = documents;
+    this.#unfetchedCount = documents.length;
+  }
+
+  get hasMore(): boolean {
+    return this.#unfetchedCount > 0 || this.#groups.length > 0;
+  }
+
+  async next(waitForAll: boolean): Promise<FetchResult> {
+    if (this.#groups.length > 0) return this.#takeGroups();
+    const { count, byteCount, ...read } = await this.#options.queue.take(
+      this.#unfetchedCount,
+      waitForAll,
+    );
+    this.#unfetchedCount -= count;
+    const current = withWholeDocuments(await this.#refresh(read));
+    this.#announceFiles(current.docs);
+    this.#options.context.stats.progress.recordRead(count, byteCount);
+    this.#groups = this.#splitIntoGroups(current.docs);
+    return mergeResults([{ ...current, docs: [] }, await this.#takeGroups()]);
+  }
+
+  /** The target may have the attachments of an edit, so those are not reported as files. */
+  #announceFiles(docs: Doc[]): void {
+    const { progress } = this.#options.context.stats;
+    for (const doc of docs.filter(({ _attachments }) => _attachments)) {
+      const lacking = toLackingFiles(doc, attachmentsOf(doc));
+      const isLarge = lacking.isLarge && generationOf(doc._rev) === 1;
+      progress.expectFiles({ ...lacking, isLarge });
+    }
+  }
+
+  async #refresh(read: FetchResult): Promise<FetchResult> {
+    const current = (await this.#options.refresh?.(read)) ?? read;
+    return current === read ? read : this.#inFeedOrder(current);
+  }
+
+  #inFeedOrder(result: FetchResult): FetchResult {
+    const positions = new Map(this.#documents.map(({ id }, index) => [id, index]));
+    const positionOf = ({ _id }: Doc) => positions.get(_id) ?? 0;
+    return { ...result, docs: [...result.docs].sort((a, b) => positionOf(a) - positionOf(b)) };
+  }
+
+  /** Returns at least one group, which may be empty. The leaves of a document share a group. */
+  #splitIntoGroups(docs: Doc[]): Group[] {
+    let group: Group = { docs: [], stubBytes: 0 };
+    const groups = [group];
+    for (const doc of docs) {
+      const stubBytes = totalStubBytes(attachmentsOf(doc));
+      // A large download starts a group, so that earlier documents do not wait for it.
+      const isLarge = this.#options.context.source.isRemote && stubBytes >= MIN_LARGE_BYTES;
+      const isFull = group.stubBytes + stubBytes > this.#maxBufferBytes * BUFFER_SHARE_PER_GROUP;
+      const previous = group.docs[group.docs.length - 1];
+      if ((isFull || isLarge) && previous && previous._id !== doc._id) {
+        group = { docs: [], stubBytes: 0 };
+        groups.push(group);
+      }
+      group.docs.push(doc);
+      group.stubBytes += stubBytes;
+    }
+    return groups;
+  }
+
+  async #takeGroups(): Promise<FetchResult> {
+    if (this.#groups.length === 0) throw new RangeError('No documents are left');
+    const completions = this.#firstGroupsWithin(this.#maxBufferBytes).map((group) => {
+      group.completion ??= awaitLater(this.#completeGroup(group));
+      return group.completion;
+    });
+    await completions[0];
+    const fitting = this.#firstGroupsWithin(this.#maxBufferBytes * BUFFER_SHARE_PER_GROUP);
+    let count = 1;
+    while (fitting[count]?.isComplete) count += 1;
+    this.#groups.splice(0, count);
+    return mergeResults(await Promise.all(completions.slice(0, count)));
+  }
+
+  /** Includes the very first group, however large it is. */
+  #firstGroupsWithin(maxBytes: number): Group[] {
+    const groups: Group[] = [];
+    let totalBytes = 0;
+    for (const group of this.#groups) {
+      totalBytes += group.stubBytes;
+      if (totalBytes > maxBytes && groups.length > 0) break;
+      groups.push(group);
+    }
+    return groups;
+  }
+
+  /** An edit and a compaction may remove a revision before its attachments are read. */
+  async #completeGroup(group: Group): Promise<FetchResult> {
+    const { refresh } = this.#options;
+    let result = await this.#options.complete(group.docs);
+    for (let tries = 0; refresh && tries < MAX_REFRESHES; tries++) {
+      const missing = missingOf(result);
+      if (missing.length === 0) break;
+      const others = result.undelivered.filter(({ reason }) => reason !== 'missing');
+      const current = await refresh({ docs: [], undelivered: missing });
+      const completed = await this.#options.complete(current.docs);
+      const kept = { docs: result.docs, undelivered: [...others, ...current.undelivered] };
+      result = this.#inFeedOrder(mergeResults([kept, completed]));
+    }
+    group.isComplete = true;
+    return withWholeDocuments(result);
   }
 }
 

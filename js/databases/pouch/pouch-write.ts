@@ -6,9 +6,9 @@ import type { IndexPause } from '../../pouchdb-internals/indexes.js';
 import type { PouchInstance } from '../../pouchdb-internals/members.js';
 import type { BulkDocsResult, Doc, WholeDocument } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
+import { isolateFailures } from '../common/failure-run.js';
 import type { WriteFunction } from '../common/transfer.js';
 import type { CallSlicer } from './call-slicer.js';
-import { isolateFailures } from './isolate-failures.js';
 
 /**
  * The limits of a write on a page's main thread, in documents. About a third of its duration is one

@@ -19,8 +19,8 @@ import {
 } from '../../pouchdb-internals/wrappers.js';
 import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
 import { parseBulkGetResults } from '../../protocol/bulk-get-results.js';
+import { parseRevsDiff } from '../../protocol/diff-result.js';
 import { isDesignDocId } from '../../protocol/paths.js';
-import { parseRevsDiff } from '../../protocol/revs-diff.js';
 import type {
   BulkGetResult,
   DatabaseInfo,
@@ -37,8 +37,7 @@ import { getProperty, isRecord, isString } from '../../util/guards.js';
 import { totalJsonLength } from '../../util/json.js';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.js';
 import { createObservedAdapter } from '../common/private-adapter.js';
-import type { TransferSettings, WriteFunction } from '../common/transfer.js';
-import type { WriteTally } from '../common/write-tally.js';
+import type { TransferSettings, WriteFunction, WriteTally } from '../common/transfer.js';
 import { PouchDatabase } from './pouch-database.js';
 
 /** Several of PouchDB's batches share an upload up to this size, a quarter of nginx's default limit. */

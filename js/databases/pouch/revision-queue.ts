@@ -7,10 +7,9 @@ import type { DocLeaves, RevisionRef } from '../../protocol/types.js';
 import { Notifier, throwIfAborted } from '../../util/async.js';
 import { totalJsonLength } from '../../util/json.js';
 import { flatMap } from '../../util/lists.js';
-import { type RevisionRead, toResult } from '../common/fetch-results.js';
+import { type FetchResult, type RevisionRead, toResult } from '../common/downloader.js';
+import { isolateFailures } from '../common/failure-run.js';
 import { ReadSizer } from '../common/read-sizer.js';
-import type { ReadResult } from './fetch-job.js';
-import { isolateFailures } from './isolate-failures.js';
 import type { PouchSource } from './pouch-source.js';
 
 /**
@@ -25,6 +24,13 @@ const REMOTE_LIMITS = {
   maxCount: 2 * BUILTIN_BATCH_SIZE,
   bufferShare: 1 / 4,
 };
+
+/** Its documents have passed the app's wrappers, and still have stubs. */
+interface ReadResult extends FetchResult {
+  /** The number of queued documents that this result covers. */
+  count: number;
+  byteCount: number;
+}
 
 export class RevisionQueue {
   readonly #source: PouchSource;

@@ -3,7 +3,7 @@
 // checks that the database was not restored.
 import { inspectError, RestartRequiredError } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
-import type { Sample } from '../../databases/common/write-tally.js';
+import type { Sample } from '../../databases/common/transfer.js';
 import type { Database } from '../../databases/database.js';
 import { isLocal, isPlainRemote } from '../../databases/open.js';
 import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';

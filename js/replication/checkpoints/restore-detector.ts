@@ -10,9 +10,9 @@
 //
 // For such a backup of the source, see feed-guard.ts. For pulled revisions, see echoes.ts.
 import { RestartRequiredError } from '../../core/errors.js';
-import { findLoss, type Loss, type LossOptions } from '../../databases/checks/lost-revisions.js';
-import type { Sample } from '../../databases/common/write-tally.js';
+import type { Sample } from '../../databases/common/transfer.js';
 import type { Database } from '../../databases/database.js';
+import { findLoss, type Loss, type LossOptions } from '../../databases/server-checks.js';
 import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
 import type { CheckpointDoc } from '../../protocol/checkpoint.js';
 import { awaitLater } from '../../util/async.js';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { postOnce } from '../../../js/databases/couch/post-once.js';
+import { postOnce } from '../../../js/databases/couch/job.js';
 import { openDatabase } from '../../../js/databases/open.js';
 import { LockoutGuard } from '../../../js/http/lockout-guard.js';
 import fastSync from '../../../js/index.js';

@@ -33,7 +33,7 @@ import {
 import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, BulkGetRow, Doc } from '../../../protocol/types.js';
 import { getString, isArray } from '../../../util/guards.js';
-import { startsAsHtml } from '../../common/sniff-html.js';
+import { startsAsHtml } from '../../common/attachments.js';
 import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
 import {
   contradictsDigest,

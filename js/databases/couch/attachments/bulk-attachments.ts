@@ -10,8 +10,12 @@ import { docsOf, isDoc } from '../../../protocol/bulk-get-results.js';
 import { attachmentsOf, revisionKey, revisionOf } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
 import { isString } from '../../../util/guards.js';
-import { bulkGetInit, streamResults } from '../documents/results-stream.js';
-import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
+import {
+  bulkGetInit,
+  type DownloadContext,
+  StreamedRequest,
+  streamResults,
+} from '../streamed-request.js';
 import { AttachmentBuffer } from './attachment-buffer.js';
 import { receiveBase64, type ReceivedData } from './integrity.js';
 

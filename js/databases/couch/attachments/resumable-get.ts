@@ -12,7 +12,7 @@ import { isNodeBuild } from '../../../platform/environment.js';
 import { computeDigest } from '../../../platform/md5.js';
 import { attachmentsOf } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
-import { totalStubBytes } from '../../common/attachment-stubs.js';
+import { totalStubBytes } from '../../common/attachments.js';
 import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
 import { AttachmentBuffer } from './attachment-buffer.js';
 import { isVerifiable } from './integrity.js';

@@ -20,7 +20,7 @@ import type {
 } from '../../../protocol/types.js';
 import { awaitLater, throwIfAborted } from '../../../util/async.js';
 import { flatMap } from '../../../util/lists.js';
-import { totalStubBytes } from '../../common/attachment-stubs.js';
+import { restoreAttachments, totalStubBytes } from '../../common/attachments.js';
 import type {
   Downloader,
   DownloaderOptions,
@@ -28,16 +28,15 @@ import type {
   FetchResult,
 } from '../../common/downloader.js';
 import { maxBufferBytesOf } from '../../common/read-sizer.js';
-import { restoreAttachments } from '../../common/repair-attachments.js';
 import type { DownloadContext } from '../../database.js';
 import { BulkAttachmentRequest } from '../attachments/bulk-attachments.js';
 import { findSharingDocs } from '../attachments/shared-downloads.js';
 import { defaultDownloadLimits, defaultReadSettings, Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server } from '../server/server.js';
+import type { ResultsPart } from '../streamed-request.js';
 import { DocumentDownload } from './document-download.js';
 import { readRevisions } from './read-revisions.js';
-import type { ResultsPart } from './results-stream.js';
 
 /** Documents that are looked up in the target at once. */
 const MAX_CONCURRENT_LOOKUPS = 20;
@@ -136,7 +135,7 @@ export class CouchDownloader implements Downloader {
 
   /**
    * Ends the job if a restore may have removed its revisions, so that the feed is read again, as by
-   * PouchDB. Asking for them with `latest=true` would crash express-pouchdb (lost-revisions.ts).
+   * PouchDB. Asking for them with `latest=true` would crash express-pouchdb (server-checks.ts).
    */
   #isFeedValid(job: Job<DocumentDownload>): boolean {
     try {

@@ -11,11 +11,20 @@ import { attachmentsOf, isCompressibleType, revisionOf } from '../../../protocol
 import type { Attachment, Doc, DocLeaves, RevisionRef } from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';
 import { flatMap } from '../../../util/lists.js';
-import { setAttachmentData, totalStubBytes } from '../../common/attachment-stubs.js';
-import type { DownloaderOptions, FetchResult, Undelivered } from '../../common/downloader.js';
-import { addOutcome, type RevisionRead } from '../../common/fetch-results.js';
-import { toLackingFiles } from '../../common/lacking-files.js';
-import { findReusable, type ReadFromTarget } from '../../common/reuse-attachments.js';
+import {
+  findReusable,
+  type ReadFromTarget,
+  setAttachmentData,
+  toLackingFiles,
+  totalStubBytes,
+} from '../../common/attachments.js';
+import {
+  addOutcome,
+  type DownloaderOptions,
+  type FetchResult,
+  type RevisionRead,
+  type Undelivered,
+} from '../../common/downloader.js';
 import type { Database } from '../../database.js';
 import { AttachmentDownload, type SharedResponses } from '../attachments/attachment-download.js';
 import type { ReceivedAttachments } from '../attachments/bulk-attachments.js';

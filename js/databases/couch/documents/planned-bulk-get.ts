@@ -11,12 +11,15 @@ import type { BulkGetQuery } from '../../../pouchdb-internals/members.js';
 import { docsOf, isBulkGetResult } from '../../../protocol/bulk-get-results.js';
 import type { BulkGetEntry, BulkGetResponse, BulkGetResult } from '../../../protocol/types.js';
 import { isArrayOf } from '../../../util/guards.js';
-import { defaultReadSettings, Job } from '../job.js';
+import { defaultReadSettings, Job, postOnce } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
-import { postOnce } from '../post-once.js';
 import type { Server } from '../server/server.js';
-import { StreamedRequest } from '../streamed-request.js';
-import { bulkGetInit, type ResultsPart, streamResults } from './results-stream.js';
+import {
+  bulkGetInit,
+  type ResultsPart,
+  StreamedRequest,
+  streamResults,
+} from '../streamed-request.js';
 
 const OPERATION = 'Fetching documents';
 

@@ -14,8 +14,13 @@ import { documentPath, hasSafeDocumentPath } from '../../../protocol/paths.js';
 import { generationOf } from '../../../protocol/revisions.js';
 import type { BulkGetEntry, BulkGetResult, RevisionRef } from '../../../protocol/types.js';
 import { totalJsonLength } from '../../../util/json.js';
-import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
-import { bulkGetInit, type ResultsPart, streamResults } from './results-stream.js';
+import {
+  bulkGetInit,
+  type DownloadContext,
+  type ResultsPart,
+  StreamedRequest,
+  streamResults,
+} from '../streamed-request.js';
 
 const OPERATION = 'Fetching documents';
 

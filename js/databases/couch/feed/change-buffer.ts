@@ -1,11 +1,38 @@
-// Holds the rows that were read from a server's changes feed until they are taken as pages.
-import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
+// Holds the rows that were read from a server's changes feed until they are taken as pages. If the
+// rows include documents, it also keeps the pages within the memory limit.
+import { badShapeError, type RequestContext } from '../../../core/errors.js';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';
+import { includesDocs } from '../../../protocol/changes.js';
 import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
-import { type FeedPage, FIRST_PAGE_ROWS } from '../../common/changes-reader.js';
+import type { Notifier } from '../../../util/async.js';
+import { totalJsonLength } from '../../../util/json.js';
+import { type FeedOptions, type FeedPage, FIRST_PAGE_ROWS } from '../../common/changes-reader.js';
+import { ReadSizer } from '../../common/read-sizer.js';
+import type { Server } from '../server/server.js';
+import type { PageSizer } from './page-sizer.js';
+
+/**
+ * The first documents are requested once this many rows have arrived. A feed that PouchDB would
+ * replicate in one batch is not divided.
+ */
+const FIRST_DELIVERY_ROWS = BUILTIN_BATCH_SIZE + 1;
+
+export interface CouchReaderOptions extends FeedOptions {
+  source: Server;
+}
+
+export function feedContextOf({ baseUrl }: { baseUrl: string }): RequestContext {
+  return { operation: 'Reading the changes', url: baseUrl };
+}
 
 export class ChangeBuffer {
-  /** The app's `batch_size`. If it is set, pages have that size, as PouchDB's batches do. */
-  readonly #batchSize: number | undefined;
+  readonly #options: CouchReaderOptions;
+  readonly #pageSizer: PageSizer;
+  readonly #added: Notifier;
+  /** `undefined` unless the rows include documents. */
+  readonly #bodySizer: ReadSizer | undefined;
+  /** How many rows fit into a page, judging by the latest ones. */
+  #fittingRows = Infinity;
   readonly #changes: FeedRow[] = [];
   #lastSeq: Seq;
   #totalCount = 0;
@@ -15,9 +42,17 @@ export class ChangeBuffer {
   /** The empty page that reports the end of the feed, until it is taken. */
   #endPage: FeedPage | undefined;
 
-  constructor(since: Seq, batchSize: number | undefined) {
+  /** @param added - Is notified after each {@link add}. */
+  constructor(options: CouchReaderOptions, pageSizer: PageSizer, added: Notifier) {
+    const { changesOptions, since, targetPageBytes, batchSize } = options;
+    this.#options = options;
+    this.#pageSizer = pageSizer;
+    this.#added = added;
     this.#lastSeq = since;
-    this.#batchSize = batchSize;
+    if (includesDocs(changesOptions)) {
+      this.#bodySizer = new ReadSizer(targetPageBytes, builtinReadSize(batchSize));
+      pageSizer.setMaxRows(this.#bodySizer.fittingCount);
+    }
   }
 
   /** The sequence after which the next request has to continue. */
@@ -44,24 +79,41 @@ export class ChangeBuffer {
     return this.#hasReachedEnd;
   }
 
+  /** The size at which a response is cut off, if any. */
+  get maxResponseBytes(): number | undefined {
+    return this.#bodySizer?.maxBytes;
+  }
+
   /**
-   * Adds rows. A row without a sequence gets the last one before it, so that a checkpoint is never
-   * ahead of the documents.
+   * How many rows are needed before their response is complete, if any. Apps compute their progress
+   * from `pending`, so rows are not hurried without that number.
+   */
+  get awaitedRows(): number | undefined {
+    const { hurriesFirstRows } = this.#options;
+    const isHurried = hurriesFirstRows && this.#totalCount === 0 && this.#pendingOnServer;
+    return isHurried ? FIRST_DELIVERY_ROWS : undefined;
+  }
+
+  /**
+   * Adds rows, and reports the new position. A row without a sequence gets the last one before it,
+   * so that a checkpoint is never ahead of the documents.
    *
    * @param seqOfLastRow - The `last_seq` of the response, if that is known to be the sequence of
    *   the last row.
    * @param repeats - Those of `rows` that were added before. They only advance the sequence.
-   * @returns False, without adding anything, if the rows do not advance the sequence although the
-   *   response has one. The same page would otherwise be read forever.
+   * @throws {FastSyncError} without adding anything, if the rows do not advance the sequence
+   *   although the response has one. The same page would otherwise be read forever.
    */
-  add(rows: RawFeedRow[], seqOfLastRow?: Seq, repeats?: Set<RawFeedRow>): boolean {
+  add(rows: RawFeedRow[], seqOfLastRow?: Seq, repeats?: Set<RawFeedRow>): void {
+    const { source, login, onPosition } = this.#options;
     let seq = this.#lastSeq;
     const changes = rows.map((row, index) => {
       const isLastRow = index === rows.length - 1;
       seq = row.seq ?? (isLastRow ? seqOfLastRow : undefined) ?? seq;
       return Object.assign(row, { seq });
     });
-    if (rows.length > 0 && seqOfLastRow !== undefined && seq === this.#lastSeq) return false;
+    if (rows.length > 0 && seqOfLastRow !== undefined && seq === this.#lastSeq)
+      throw badShapeError(feedContextOf(source), 'the page does not advance the sequence');
     const newChanges = repeats ? changes.filter((change) => !repeats.has(change)) : changes;
     for (const change of newChanges) this.#changes.push(change);
     this.#lastSeq = seq;
@@ -71,7 +123,10 @@ export class ChangeBuffer {
     if (this.#pendingOnServer !== null) {
       this.#pendingOnServer = Math.max(0, this.#pendingOnServer - newChanges.length);
     }
-    return true;
+    onPosition?.(seq);
+    if (login) source.identity.recordFeedSeq(seq);
+    this.#adaptToBodies(rows);
+    this.#added.notifyAll();
   }
 
   /** @param count - The `pending` of the latest response. */
@@ -92,20 +147,22 @@ export class ChangeBuffer {
   }
 
   /**
-   * Returns `undefined` if more rows have to be read first.
+   * Returns `undefined` if more rows have to be read first. If the app has set `batch_size`, pages
+   * have that size, as PouchDB's batches do, unless such a batch does not fit into memory.
    *
-   * @param fittingRows - How many rows fit into memory. If a batch does not, pages are smaller.
-   * @param isReceiving - A response is still arriving. Each page costs requests, so the pages that
-   *   are taken meanwhile double in size, up to that of PouchDB.
+   * @param state.isReceiving - A response is still arriving. Each page costs requests, so the pages
+   *   that are taken meanwhile double in size, up to that of PouchDB.
+   * @param state.hasFailed - The feed has failed, so no further row can complete a batch.
    */
-  takePage(fittingRows: number, isReceiving: boolean): FeedPage | undefined {
+  takePage(state: { isReceiving: boolean; hasFailed: boolean }): FeedPage | undefined {
+    const { isReceiving, hasFailed } = state;
+    const { batchSize } = this.#options;
     const takenCount = this.distinctCount - this.#changes.length;
-    const awaitedCount =
-      this.#batchSize ?? (isReceiving ? Math.min(takenCount, BUILTIN_BATCH_SIZE) : 1);
+    const awaitedCount = batchSize ?? (isReceiving ? Math.min(takenCount, BUILTIN_BATCH_SIZE) : 1);
     const isComplete = this.#hasReachedEnd && (!isReceiving || this.#endPage !== undefined);
-    const minCount = isComplete ? 1 : Math.min(awaitedCount, fittingRows);
+    const minCount = isComplete ? 1 : Math.min(awaitedCount, hasFailed ? 1 : this.#fittingRows);
     const isReady = this.#changes.length >= minCount;
-    const changes = isReady ? this.#changes.splice(0, this.#batchSize ?? FIRST_PAGE_ROWS) : [];
+    const changes = isReady ? this.#changes.splice(0, batchSize ?? FIRST_PAGE_ROWS) : [];
     const lastChange = changes[changes.length - 1];
     if (!lastChange) {
       const endPage = this.#endPage;
@@ -115,5 +172,18 @@ export class ChangeBuffer {
     const pending =
       this.#pendingOnServer === null ? null : this.#pendingOnServer + this.#changes.length;
     return { changes, lastSeq: lastChange.seq, pending, isEnd: false };
+  }
+
+  #adaptToBodies(rows: RawFeedRow[]): void {
+    if (!this.#bodySizer || rows.length === 0) return;
+    const { source, batchSize } = this.#options;
+    this.#bodySizer.record(rows.length, totalJsonLength(rows));
+    this.#fittingRows = this.#bodySizer.fittingCount;
+    // A page that cannot be cut off is no larger than one of PouchDB. The app's `fetch` may ignore
+    // the signal, and would then download the rest of the page in vain.
+    const { streamsResponses, mayTransformBodies } = source.transport;
+    const ownLimit =
+      streamsResponses && !mayTransformBodies ? Infinity : builtinReadSize(batchSize);
+    this.#pageSizer.setMaxRows(Math.min(this.#fittingRows, batchSize ?? ownLimit));
   }
 }

@@ -1,5 +1,8 @@
 // Sends the requests for a changes feed, and passes on their rows while the response arrives. Pages
 // and polls are retried by the rule of http/retry.ts.
+//
+// A `fetch` or proxy that buffers responses shows no progress until they are complete, so what is
+// learned about their timeouts outlives the attempt.
 import { badShapeError, hasStatus, type RequestContext } from '../../../core/errors.js';
 import { CutoffError, parseJsonResponse, streamText } from '../../../http/body.js';
 import { Deadline } from '../../../http/deadline.js';
@@ -20,15 +23,47 @@ import { isSeq } from '../../../protocol/sequences.js';
 import type { RawFeedRow } from '../../../protocol/types.js';
 import { type Notifier, onAbort, throwIfAborted } from '../../../util/async.js';
 import { getProperty } from '../../../util/guards.js';
-import type { FeedOptions, Interruption } from '../../common/changes-reader.js';
+import type { Interruption } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
-import type { ChangeBuffer } from './change-buffer.js';
-import { DEFAULT_HEARTBEAT_MS, FeedTimeouts } from './feed-timeouts.js';
+import { type ChangeBuffer, type CouchReaderOptions, feedContextOf } from './change-buffer.js';
 import type { PageSizer, RequestKind } from './page-sizer.js';
-import { feedContextOf, type RowReceiver } from './row-receiver.js';
 
 /** A feed that has caught up has no work to lose, and the app waits to hear of an outage. */
 const MAX_TRIES = { page: 4, poll: 1 };
+
+/**
+ * Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`.
+ */
+const MAX_TIMEOUT_FACTOR = 16;
+
+/** Multiplies the timeout of a filtered feed, which sends nothing while no document matches. */
+const FILTERED_FEED_TIMEOUT_FACTOR = 15;
+
+/** The default heartbeat interval of PouchDB's live feeds. */
+const DEFAULT_HEARTBEAT_MS = 10_000;
+
+/** A long poll times out after this many heartbeat intervals, so one heartbeat may be lost. */
+const HEARTBEATS_PER_TIMEOUT = 2.5;
+
+/** The shortest timeout of a long poll, in case the app has chosen very frequent heartbeats. */
+const MIN_LONG_POLL_TIMEOUT_MS = 10_000;
+
+/** CouchDB ends a long poll without heartbeats after this time, unless `timeout` is set. */
+const COUCHDB_LONG_POLL_MS = 60_000;
+
+/** Without heartbeats, the server is asked to respond after this share of the client's timeout. */
+const SERVER_TIMEOUT_SHARE = 0.8;
+
+/**
+ * If a response takes longer than this from its first to its last byte, it is not being buffered.
+ */
+const MIN_STREAMING_MS = 1_000;
+
+/** Origins behind a proxy that buffers responses, including their heartbeats. */
+const bufferingOrigins = new Set<string>();
+
+/** The factor by which the timeout of a page is extended for each source. */
+const timeoutFactors = new WeakMap<Server, number>();
 
 /** The parameters of one request, and how its response is read. */
 export interface FeedRequest extends PageParams {
@@ -43,20 +78,17 @@ export interface FeedRequest extends PageParams {
 }
 
 /** What the classes that read one feed have in common. */
-export interface FeedParts extends FeedOptions {
-  source: Server;
+export interface FeedParts extends CouchReaderOptions {
   /** The server applies a filter. */
   isFiltered: boolean;
   buffer: ChangeBuffer;
   sizer: PageSizer;
-  receiver: RowReceiver;
   /** Is notified to end a delay between two requests. */
   pollRequested: Notifier;
 }
 
 export class FeedClient {
   readonly #options: FeedParts;
-  readonly #timeouts: FeedTimeouts;
   readonly #context: RequestContext;
   #interruption: Interruption | undefined;
   /** Counts as the first try of the next request, which therefore waits. */
@@ -64,7 +96,6 @@ export class FeedClient {
 
   constructor(options: FeedParts) {
     this.#options = options;
-    this.#timeouts = new FeedTimeouts(options.source, options.changesOptions, options.isFiltered);
     this.#context = feedContextOf(options.source);
   }
 
@@ -109,7 +140,7 @@ export class FeedClient {
   async send(request: FeedRequest): Promise<unknown> {
     const { signal } = this.#options;
     throwIfAborted(signal);
-    const timeoutMs = request.isLongPoll ? this.#timeouts.longPollMs : this.#timeouts.pageMs;
+    const timeoutMs = request.isLongPoll ? this.#longPollTimeoutMs : this.#pageTimeoutMs;
     const deadline = new Deadline({ context: this.#context, timeoutMs, signal });
     const unlink = request.signal && onAbort(request.signal, () => deadline.abort());
     try {
@@ -148,7 +179,8 @@ export class FeedClient {
     // PouchDB has no timeout, so it would have waited for a server that is only slow.
     if (kind === 'page' && sizer.isBuiltin(kind) && isTimeout(error)) {
       if (!(await source.liveness.isResponding())) throw error;
-      this.#timeouts.extendForPages();
+      // The timeout of pages doubles, until a response is fast again.
+      timeoutFactors.set(source, Math.min(MAX_TIMEOUT_FACTOR, this.#timeoutFactor * 2));
     }
     const { hasFallenBack } = sizer;
     const fallsBack = sizer.shrink(kind, failedTry);
@@ -158,10 +190,11 @@ export class FeedClient {
   }
 
   #recordFailure({ isLongPoll, signal }: FeedRequest, error: unknown): void {
+    const { liveness } = this.#options.source;
     const wasOutage = !signal?.aborted && mayBeOutage(error);
     this.#interruption = { wasOutage: wasOutage || Boolean(this.#interruption?.wasOutage) };
-    if (wasOutage) this.#options.source.liveness.recordInterruption();
-    if (isLongPoll && isTimeout(error)) this.#timeouts.recordLongPollTimeout();
+    if (wasOutage) liveness.recordInterruption();
+    if (isLongPoll && isTimeout(error)) bufferingOrigins.add(liveness.origin);
   }
 
   async #fetch(request: FeedRequest, deadline: Deadline): Promise<unknown> {
@@ -186,26 +219,26 @@ export class FeedClient {
     const earlyResults = this.#createEarlyResults(request, deadline.signal);
     const text = await streamText(response, onProgress, earlyResults);
     stats.recordBytesReceived(text.length);
-    this.#timeouts.recordResponse({ isLongPoll: request.isLongPoll, sentAt, firstByteAt });
+    this.#recordTiming(request, sentAt, firstByteAt);
     return parseJsonResponse(response, text, this.#context);
   }
 
   #buildQuery({ hasBuiltinQuery, isLongPoll }: FeedRequest): ChangesRequest {
     const { changesOptions } = this.#options;
     if (hasBuiltinQuery) return buildChangesRequest(changesOptions);
-    const timeout = isLongPoll && this.#timeouts.serverTimeoutMs;
+    const timeout = isLongPoll && this.#serverTimeoutMs;
     if (timeout) return buildChangesRequest({ ...changesOptions, heartbeat: false, timeout });
     const { heartbeat = DEFAULT_HEARTBEAT_MS } = changesOptions;
     return buildChangesRequest({ ...changesOptions, heartbeat });
   }
 
   #createEarlyResults(request: FeedRequest, signal: AbortSignal): EarlyResults {
-    const { source, receiver, stats } = this.#options;
+    const { source, buffer, stats } = this.#options;
     return {
       // A retry continues after the last sequence, so rows after it would be read twice.
       canEndWith: (row) => isSeq(getProperty(row, 'seq')),
-      getAwaitedCount: () => receiver.awaitedRows,
-      maxBytes: request.maxBytes ?? receiver.maxResponseBytes,
+      getAwaitedCount: () => buffer.awaitedRows,
+      maxBytes: request.maxBytes ?? buffer.maxResponseBytes,
       cutsOff: true,
       onResults: (rows, textLength) => {
         // A `fetch` that ignores the signal keeps delivering rows that have been requested again.
@@ -216,5 +249,38 @@ export class FeedClient {
         stats.recordBytesReceived(textLength);
       },
     };
+  }
+
+  // Timeouts
+
+  get #timeoutFactor(): number {
+    return timeoutFactors.get(this.#options.source) ?? 1;
+  }
+
+  get #pageTimeoutMs(): number {
+    const { source, isFiltered } = this.#options;
+    const filterFactor = isFiltered ? FILTERED_FEED_TIMEOUT_FACTOR : 1;
+    return source.liveness.stallTimeoutMs * filterFactor * this.#timeoutFactor;
+  }
+
+  get #longPollTimeoutMs(): number {
+    const { heartbeat = DEFAULT_HEARTBEAT_MS, timeout } = this.#options.changesOptions;
+    if (heartbeat) return Math.max(MIN_LONG_POLL_TIMEOUT_MS, heartbeat * HEARTBEATS_PER_TIMEOUT);
+    return (timeout || COUCHDB_LONG_POLL_MS) + MIN_LONG_POLL_TIMEOUT_MS;
+  }
+
+  /** The time after which the server has to end a long poll, if heartbeats do not arrive. */
+  get #serverTimeoutMs(): number | undefined {
+    const isBuffered = bufferingOrigins.has(this.#options.source.liveness.origin);
+    return isBuffered ? this.#longPollTimeoutMs * SERVER_TIMEOUT_SHARE : undefined;
+  }
+
+  /** Call this after the last byte of a response. The times are values of `performance.now()`. */
+  #recordTiming(request: FeedRequest, sentAt: number, firstByteAt: number | undefined): void {
+    const { source } = this.#options;
+    const endedAt = performance.now();
+    if (endedAt - sentAt < source.liveness.stallTimeoutMs / 2) timeoutFactors.delete(source);
+    const wasStreamed = firstByteAt !== undefined && endedAt - firstByteAt > MIN_STREAMING_MS;
+    if (request.isLongPoll && wasStreamed) bufferingOrigins.delete(source.liveness.origin);
   }
 }

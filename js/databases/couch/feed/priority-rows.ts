@@ -16,7 +16,7 @@ import { isArrayOf } from '../../../util/guards.js';
 import { maxReadTargetOf } from '../../common/read-sizer.js';
 import type { TransferSettings } from '../../common/transfer.js';
 import type { JsonRequest, Server } from '../server/server.js';
-import { feedContextOf } from './row-receiver.js';
+import { feedContextOf } from './change-buffer.js';
 
 /** The `limit` if the option sets none. Further matches arrive with the other documents. */
 const MAX_ROWS = 1_000_000;

@@ -11,8 +11,13 @@ import { withWrappers } from '../../../pouchdb-internals/wrappers.js';
 import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
 import { awaitLater } from '../../../util/async.js';
 import { clone } from '../../../util/clone.js';
-import type { ChangesReader, FeedOptions, FeedPage } from '../../common/changes-reader.js';
-import { lateEventWaitMs, readFeed } from '../../common/read-feed.js';
+import {
+  type ChangesReader,
+  type FeedOptions,
+  type FeedPage,
+  lateEventWaitMs,
+  readFeed,
+} from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 
 export interface WrappedReaderOptions extends FeedOptions {

@@ -11,13 +11,14 @@
 //   histories. One that was restored finds no ancestor, and rejects the stub.
 // - In a cluster, a replica can miss the base, and still learn its history from a conflict. There,
 //   the source must also show that no older ancestor has other data under the same name.
+import type { LackingFiles } from '../../../core/progress.js';
 import { computeDigest } from '../../../platform/md5.js';
 import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get-results.js';
 import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
-import { totalStubBytes } from '../../common/attachment-stubs.js';
+import { toLackingFiles, totalStubBytes } from '../../common/attachments.js';
 import type { WriteRequest } from '../../common/transfer.js';
-import { lookUp } from '../post-once.js';
+import { lookUp } from '../job.js';
 import type { Server } from '../server/server.js';
 import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.js';
 
@@ -203,4 +204,24 @@ async function findMatchingStubs(
     if (isEqual) stubs.push([name, stub]);
   }
   return stubs;
+}
+
+/**
+ * Predicts which uploads would have large files, for the `filesLast` option. Attachments that the
+ * server already has do not count. It sends at most one request, and never rejects.
+ */
+export async function findLargeUploads(
+  target: Server,
+  request: WriteRequest,
+): Promise<LackingFiles[]> {
+  const candidates = request.docs.filter(
+    (doc) => doc._attachments && toLackingFiles(doc, attachmentsOf(doc)).isLarge,
+  );
+  const copies = await copyWithStubs(candidates, target, request);
+  const uploads = candidates.map((doc) => {
+    const sent = copies.get(doc) ?? doc;
+    const stubs = attachmentsOf(doc).filter(([name, stub]) => sent._attachments?.[name] === stub);
+    return toLackingFiles(doc, stubs);
+  });
+  return uploads.filter(({ isLarge }) => isLarge);
 }

@@ -10,8 +10,12 @@ import { retryAfterOf } from '../../../http/retry-after.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
 import type { DiffFunction } from '../../../protocol/diff-result.js';
 import type { BulkDocsResult, Doc, WholeDocument } from '../../../protocol/types.js';
-import type { TransferSettings, WriteFunction, WriteRequest } from '../../common/transfer.js';
-import type { WriteTally } from '../../common/write-tally.js';
+import type {
+  TransferSettings,
+  WriteFunction,
+  WriteRequest,
+  WriteTally,
+} from '../../common/transfer.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server } from '../server/server.js';
