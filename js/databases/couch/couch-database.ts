@@ -1,13 +1,23 @@
 // A server on the planned route. The plugin sends the requests itself, in place of the methods of
-// PouchDB's HTTP adapter. This class adds the transfers of the folders next to it to the connection.
-import { RestartRequiredError } from '../../core/errors.js';
+// PouchDB's HTTP adapter. This class adds diffs, checkpoints and the transfers of the folders next to
+// it to the connection.
+import { hasStatus, inspectError, RestartRequiredError } from '../../core/errors.js';
 import type { LackingFiles } from '../../core/progress.js';
 import type { StatsCollector } from '../../core/stats.js';
 import { globals, isNodeBuild } from '../../platform/environment.js';
-import { isWrapped } from '../../pouchdb-internals/wrappers.js';
+import type { Method } from '../../pouchdb-internals/members.js';
+import { isWrapped, withWrappers } from '../../pouchdb-internals/wrappers.js';
+import { toErrorResult } from '../../protocol/bulk-docs.js';
 import { buildChangesPath, type PageParams } from '../../protocol/changes.js';
-import type { DiffFunction } from '../../protocol/diff-result.js';
+import { skipToSortedRev } from '../../protocol/checkpoint.js';
+import {
+  type DiffFunction,
+  missingInFeedOrder,
+  parseRevsDiff,
+} from '../../protocol/diff-result.js';
+import { createDictionary, toRevsDiffRequest } from '../../protocol/revisions.js';
 import type {
+  BulkDocsResult,
   Doc,
   DocLeaves,
   NewDoc,
@@ -16,23 +26,26 @@ import type {
   RevsDiffRequest,
 } from '../../protocol/types.js';
 import type { First } from '../../public-types.js';
-import { throwIfAborted } from '../../util/async.js';
+import { fromCallback, throwIfAborted } from '../../util/async.js';
+import { isRecord } from '../../util/guards.js';
+import { utf8Length } from '../../util/json.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type { Downloader, DownloaderOptions } from '../common/downloader.js';
 import type { TransferSettings, WriteFunction, WriteRequest } from '../common/transfer.js';
 import type { DatabaseRetryOptions, DownloadContext } from '../database.js';
-import { getLocalDoc, putLocalDoc } from './checkpoint-requests.js';
 import { CouchDownloader } from './documents/couch-downloader.js';
 import { CouchChangesReader } from './feed/couch-changes-reader.js';
 import { listPriorityDocs } from './feed/priority-rows.js';
 import { WrappedChangesReader } from './feed/wrapped-changes-reader.js';
-import { lookUp, postOnce } from './job.js';
-import { createServerDiff, postRevsDiff } from './revs-diff.js';
+import { Job, lookUp, postOnce } from './job.js';
+import type { PlannedRequest } from './planned-request.js';
 import { Server } from './server/server.js';
 import { findLargeUploads } from './upload/upload-stubs.js';
 import { createUploadFunction } from './upload/uploader.js';
 
 const PRIMING = 'Priming the preflight cache';
+
+const COMPARING = 'Comparing revisions';
 
 export class CouchDatabase extends Server {
   // As a source
@@ -81,11 +94,46 @@ export class CouchDatabase extends Server {
   // As a target
 
   revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
-    return postRevsDiff(this, request);
+    return this.#postRevsDiff(request);
   }
 
   override createDiff(stats?: StatsCollector): DiffFunction {
-    return createServerDiff(this, stats);
+    return async (rows, signal) => {
+      const diff: RevsDiff = createDictionary();
+      const failed: BulkDocsResult[] = [];
+      const job = new Job<[id: string, revs: string[]]>({
+        server: this,
+        settings: { kind: 'diff' },
+        sizeOf: (entry) => utf8Length(JSON.stringify(entry)),
+        send: async (request) => {
+          // With this many keys, `Object.fromEntries` is several times slower.
+          const body: RevsDiffRequest = createDictionary();
+          for (const [id, revs] of request.items) body[id] = revs;
+          Object.assign(diff, await this.#postRevsDiff(body, request));
+          request.report(request.items);
+        },
+        onItemFailure: ([id], error) => failed.push(toErrorResult({ id }, error)),
+        stats,
+        signal,
+      });
+      await job.run(Object.entries(toRevsDiffRequest(rows)));
+      return { missing: missingInFeedOrder(diff, rows), failed };
+    };
+  }
+
+  /**
+   * Asks which revisions the server lacks, with one request and without retries.
+   * See https://docs.couchdb.org/en/stable/api/database/misc.html#db-revs-diff
+   *
+   * @throws {FastSyncError} if it fails, or the response is not about the requested documents.
+   */
+  async #postRevsDiff(request: RevsDiffRequest, planned?: PlannedRequest): Promise<RevsDiff> {
+    const settings = { operation: COMPARING };
+    const body = JSON.stringify(request);
+    const response = await (planned
+      ? planned.postJson('_revs_diff', body, settings)
+      : postOnce(this, '_revs_diff', body, settings));
+    return parseRevsDiff(response, request, { operation: COMPARING, url: this.baseUrl });
   }
 
   override findLargeUploads(request: WriteRequest): Promise<LackingFiles[]> {
@@ -104,12 +152,41 @@ export class CouchDatabase extends Server {
 
   // Checkpoints
 
-  getCheckpoint(id: string): Promise<Doc> {
-    return getLocalDoc(this, id);
+  /** Sends one request, without retries. */
+  async getCheckpoint(id: string): Promise<Doc> {
+    this.assertUsable();
+    const get: Method<'get'> = (...args) => {
+      this.metadata.recordCheckpointId(args[0]);
+      return this.adapter.get(...args);
+    };
+    return withWrappers(this.pouch, 'get', get)(id).catch(rethrowWithCode);
   }
 
-  putCheckpoint(checkpoint: NewDoc): Promise<void> {
-    return putLocalDoc(this, checkpoint);
+  /** Does not retry a failed request. */
+  async putCheckpoint(checkpoint: NewDoc): Promise<void> {
+    const put: Method<'put'> = (doc) => this.#putInTextOrder(doc);
+    await withWrappers(this.pouch, 'put', put)(checkpoint).catch(rethrowWithCode);
+  }
+
+  /** Writes a `_local` document so that a cluster prefers it to a replica's older copy. */
+  async #putInTextOrder(doc: NewDoc): Promise<unknown> {
+    const sortedRev = skipToSortedRev(doc._rev);
+    if (sortedRev === undefined || !(await this.isCouchDB())) return this.#sendPut(doc);
+    try {
+      return await this.#sendPut({ ...doc, _rev: sortedRev });
+    } catch (error) {
+      // CouchDB 1 and some gateways only accept the stored revision.
+      if (hasStatus(error, 409)) return this.#sendPut(doc);
+      throw error;
+    }
+  }
+
+  #sendPut(doc: NewDoc): Promise<unknown> {
+    return fromCallback((callback) => {
+      this.assertUsable();
+      if (!this.adapter._put) throw new TypeError('The adapter has no _put method');
+      this.adapter._put({ ...doc }, {}, callback);
+    });
   }
 
   override withCheckpointRetries<T>(
@@ -123,4 +200,11 @@ export class CouchDatabase extends Server {
     };
     return this.withRetries(tryTask, options);
   }
+}
+
+/** Adds the plugin's error code to an error that PouchDB's adapter has created from a response. */
+function rethrowWithCode(error: unknown): never {
+  const { status, code } = inspectError(error);
+  if (status && !code && isRecord(error)) error.code = 'fast_sync_status';
+  throw error;
 }

@@ -1,10 +1,16 @@
 // The connection to one database on a server, and what is known about both. The feed, downloads and
 // uploads of couch-database.ts send their requests through it.
-import { hasStatus, RestartRequiredError } from '../../../core/errors.js';
+import {
+  hasStatus,
+  hideMisparsedUrl,
+  messageOf,
+  RestartRequiredError,
+} from '../../../core/errors.js';
 import type { StatsCollector } from '../../../core/stats.js';
 import { hasTrapped } from '../../../engine/trap-guard.js';
 import { parseJsonResponse, readText } from '../../../http/body.js';
 import { HttpClient } from '../../../http/client.js';
+import { markAsNetworkError } from '../../../http/error-classes.js';
 import { Liveness } from '../../../http/liveness.js';
 import { usesBasicAuth } from '../../../http/lockout-guard.js';
 import { expectParallelRequests } from '../../../http/node-agent.js';
@@ -17,18 +23,25 @@ import {
   type RequestBody,
   type RequestSettings,
 } from '../../../http/types.js';
+import { diagnoseWithCredentials } from '../../../http/why-unreachable.js';
 import { isNodeBuild, preconnect } from '../../../platform/environment.js';
+import { CORE_METHODS } from '../../../pouchdb-internals/builtin-code.js';
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
+import { isBuiltinHttpMethod, isWrapped } from '../../../pouchdb-internals/wrappers.js';
 import type { DatabaseInfo } from '../../../protocol/types.js';
 import type { Options } from '../../../public-types.js';
-import { createDefaultFetch, createPrivateAdapter } from '../../common/private-adapter.js';
+import { isRecord } from '../../../util/guards.js';
+import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../../util/url.js';
+import {
+  adapterHeadersOf,
+  createDefaultFetch,
+  createPrivateAdapter,
+} from '../../common/private-adapter.js';
 import { maxBufferBytesOf } from '../../common/read-sizer.js';
 import { Database } from '../../database.js';
 import { PartialDownloads } from '../attachments/partial-downloads.js';
 import { SharedDownloads } from '../attachments/shared-downloads.js';
-import { findBypassedCode } from './bypassed-code.js';
 import { type Capabilities, capabilitiesOf } from './capabilities.js';
-import { explainError } from './explain-error.js';
 import { Identity } from './identity.js';
 import { InfoCache } from './info-cache.js';
 import { type Connection, MetadataRequests } from './metadata-requests.js';
@@ -186,8 +199,30 @@ export abstract class Server extends Database {
     }
   }
 
-  override explainError(error: unknown): Promise<void> {
-    return explainError(error, this.#options, this.transport, this.client.signal);
+  /**
+   * Removes parts of a password that PouchDB has misparsed, and in a browser adds the setting that
+   * blocks the request.
+   */
+  override async explainError(error: unknown): Promise<void> {
+    if (!isRecord(error)) return;
+    const { usesGlobalFetch, hasResponded, isUnreachable } = this.transport;
+    const { pouch, origin, endpoint } = this.#options;
+    // Neither an error of the app's `fetch` nor that of a broken body says what it is.
+    if (isUnreachable) markAsNetworkError(error);
+    const url = redactedUrl(pouch);
+    const mayBeMisparsed = url !== canonicalUrl(pouch) && !hasResponded;
+    if ((hasMalformedCredentials(origin.options.name ?? '') || mayBeMisparsed) && error.url) {
+      hideMisparsedUrl(error, url);
+      return;
+    }
+    // If the server has responded before, the CORS settings are correct.
+    if (error.code !== 'fast_sync_network' || hasResponded || !usesGlobalFetch) return;
+    const headers = adapterHeadersOf(endpoint);
+    const reason = await diagnoseWithCredentials(endpoint.baseUrl, headers, this.client.signal);
+    // Apps recognize an outage by the platform's message. Only a wrong setting needs more words.
+    if (!reason || reason.code === 'fast_sync_network') return;
+    const message = `${messageOf(error.cause)}. ${reason.message}`;
+    Object.assign(error, { code: reason.code, message, reason: message });
   }
 
   // Information
@@ -228,4 +263,20 @@ export abstract class Server extends Database {
     this.#options.origin.setup.complete();
     if (url.startsWith(`${this.baseUrl}_bulk_get`)) this.capabilities.recordBulkGet();
   }
+}
+
+/**
+ * Returns why the plugin's own requests would bypass code of the app, if they would. The database is
+ * then reached through PouchDB's methods instead.
+ */
+export function findBypassedCode(pouch: PouchInstance): string | undefined {
+  // The requests stand in for all of these methods.
+  const replaced = CORE_METHODS.find((name) => !isBuiltinHttpMethod(pouch, name));
+  if (replaced) return `the method ${replaced} was replaced`;
+  // The plugin's GETs pass through the wrappers of `bulkGet`, and PouchDB's through those of `get`.
+  if (isWrapped(pouch, 'get') && !isWrapped(pouch, 'bulkGet'))
+    return 'get is wrapped, and bulkGet is not';
+  if (capabilitiesOf(pouch).isDisabled('ownFeed'))
+    return 'a wrapper changes the options of the feed';
+  return undefined;
 }
