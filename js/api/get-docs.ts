@@ -7,11 +7,11 @@ import { inspectError, revisionError } from '../core/errors.js';
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
 import type { Database, DownloadContext } from '../databases/database.js';
-import { serverOf, withDatabase } from '../databases/open.js';
-import { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { MAX_CONCURRENT_TREE_READS } from '../databases/local/current-leaves.js';
+import { LocalDatabase } from '../databases/local/local-database.js';
+import { isLocal, isPlainRemote, serverOf, withDatabase } from '../databases/open.js';
+import { PlainDatabase } from '../databases/plain/plain-database.js';
 import { PouchDownloader } from '../databases/pouch/pouch-downloader.js';
-import { MAX_CONCURRENT_TREE_READS } from '../databases/pouch/pouch-source.js';
-import { RemotePouchDatabase } from '../databases/pouch/remote-pouch-database.js';
 import { detectBuild, isPouchInstance } from '../pouchdb-internals/members.js';
 import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.js';
 import { docsOf } from '../protocol/bulk-get-results.js';
@@ -48,12 +48,14 @@ export async function getDocs(
   detectBuild(sourceDb.constructor);
   const stats = new StatsCollector();
   const log = new Log();
-  const target = new PouchDatabase(targetDb, log);
+  const target = targetDb._remote
+    ? new PlainDatabase(targetDb, log, 'nothing is written')
+    : new LocalDatabase(targetDb, log);
   const controller = createAbortController();
   const context = { target, pluginOptions: {}, stats, log, state, signal: controller.signal };
   try {
     return await withDatabase(sourceDb, { stats, log }, (source) =>
-      source instanceof PouchDatabase
+      isLocal(source) || isPlainRemote(source)
         ? fetchPlain(source, revisions, context)
         : fetchPlanned(source, revisions, context),
     );
@@ -84,7 +86,7 @@ async function fetchPlanned(
   }
   if (undeliveredIds.size === 0) return { ok: true, docs };
   const undelivered = revisions.filter(({ id }) => undeliveredIds.has(id));
-  const plainSource = new RemotePouchDatabase(source.pouch, log, 'revisions were not delivered');
+  const plainSource = new PlainDatabase(source.pouch, log, 'revisions were not delivered');
   const rest = await fetchPlain(plainSource, undelivered, context);
   return { ok: rest.ok, docs: docs.concat(rest.docs) };
 }
@@ -97,7 +99,7 @@ function mayBeErrorRow(source: Database, error: Error): boolean {
 }
 
 async function fetchPlain(
-  source: PouchDatabase,
+  source: LocalDatabase | PlainDatabase,
   revisions: RevisionRef[],
   context: CallContext,
 ): Promise<GetDocsResult> {
@@ -114,7 +116,7 @@ async function fetchPlain(
 }
 
 async function readLatest(
-  source: PouchDatabase,
+  source: LocalDatabase | PlainDatabase,
   revisions: RevisionRef[],
 ): Promise<BulkGetResult[]> {
   if (source.isRemote) return source.readRevisions(revisions);
@@ -127,7 +129,7 @@ async function readLatest(
 
 /** With `latest`, PouchDB throws an uncatchable error for a revision that a document's tree lacks. */
 async function replaceStemmed(
-  source: PouchDatabase,
+  source: LocalDatabase,
   revisions: RevisionRef[],
 ): Promise<RevisionRef[]> {
   const replace = async (revision: RevisionRef) => {

@@ -3,8 +3,9 @@
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
 import type { Database } from '../databases/database.js';
+import { LocalDatabase } from '../databases/local/local-database.js';
 import { withDatabase } from '../databases/open.js';
-import { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { isRemote } from '../databases/remote-database.js';
 import { hasWriteQuorum } from '../databases/server-checks.js';
 import { assertLocal, assertRemote, assertValid, scanPending } from '../pending/find-pending.js';
 import { compareLeaves, type ComparisonParams } from '../pending/leaf-comparison.js';
@@ -22,6 +23,8 @@ import { onAbort } from '../util/async.js';
 import { hasMethod, isRecord } from '../util/guards.js';
 import { callListener } from '../util/listeners.js';
 import { canonicalUrl, redactedUrl } from '../util/url.js';
+
+const NOT_REMOTE = 'verify: the second argument must be a remote database or its URL';
 
 export async function verify(
   db: unknown,
@@ -42,7 +45,8 @@ export async function verify(
   const log = new Log(pluginOptions.logger).child(`${redactedUrl(remotePouch)} verify`);
   const openOptions = { stats: new StatsCollector(), log, pluginOptions };
   const compareBothWays = async (database: Database) => {
-    const remoteState = new RemoteState(new PouchDatabase(db, log), database);
+    if (!isRemote(database)) throw new TypeError(NOT_REMOTE);
+    const remoteState = new RemoteState(new LocalDatabase(db, log), database);
     const params = { remoteState, pluginOptions, signal, repair };
     return {
       missingOnLocal: await findMissing(
@@ -70,7 +74,7 @@ function openRemote(
   if (typeof remote !== 'string') return remote;
   // Opening a name that is not a URL would create a local database.
   if (!canonicalUrl(remote, { ...PouchDB.__defaults, ...options }).includes('://')) {
-    throw new TypeError('verify: the second argument must be a remote database or its URL');
+    throw new TypeError(NOT_REMOTE);
   }
   return new PouchDB(remote, { ...options, skip_setup: true });
 }

@@ -5,8 +5,7 @@ import type { Log } from '../core/log.js';
 import type { LackingFiles } from '../core/progress.js';
 import type { StatsCollector } from '../core/stats.js';
 import type { Liveness } from '../http/liveness.js';
-import { type RetryOptions, withRetries } from '../http/retry.js';
-import { findUnreadableAttachments } from '../pouchdb-internals/adapters/attachment-storage.js';
+import type { RetryOptions } from '../http/retry.js';
 import type { MethodName } from '../pouchdb-internals/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../pouchdb-internals/members.js';
 import {
@@ -15,14 +14,11 @@ import {
   isWrapped,
   withWrappers,
 } from '../pouchdb-internals/wrappers.js';
-import type { PageParams } from '../protocol/changes.js';
-import { isEmptyDatabase, purgeCountOf } from '../protocol/database-info.js';
+import { isEmptyDatabase } from '../protocol/database-info.js';
 import { type DiffFunction, missingInFeedOrder } from '../protocol/diff-result.js';
-import { RevisionSet } from '../protocol/revision-set.js';
-import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
+import { toRevsDiffRequest } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type {
-  Attachment,
   DatabaseInfo,
   Doc,
   DocLeaves,
@@ -67,9 +63,6 @@ export abstract class Database {
   abstract readonly isRemote: boolean;
   /** `undefined` for a local database. */
   readonly liveness: Liveness | undefined;
-  #quorumMissCount = 0;
-  #initialPurgeCount: number | undefined;
-  #latestPurgeCount: number | undefined;
 
   constructor(pouch: PouchInstance, log: Log) {
     this.pouch = pouch;
@@ -85,15 +78,6 @@ export abstract class Database {
 
   // The connection
 
-  /** The number of responses with status 202. See server-checks.ts. */
-  get quorumMissCount(): number {
-    return this.#quorumMissCount;
-  }
-
-  protected recordStatus(status: number): void {
-    if (status === 202) this.#quorumMissCount += 1;
-  }
-
   /** Whether callers have to wait for one request before the next, as nothing else limits them. */
   get needsSequentialRequests(): boolean {
     return false;
@@ -102,11 +86,6 @@ export abstract class Database {
   /** The shortest wait for a response so far, or 0 if that is not measured. */
   get roundTripMs(): number {
     return 0;
-  }
-
-  /** The number of failed requests, during any of which the server may have been restored. */
-  get failureCount(): number {
-    return this.liveness?.failureCount ?? 0;
   }
 
   /** Why the planned route has to be left, if it has to. Once it is set, it stays set. */
@@ -136,23 +115,10 @@ export abstract class Database {
   /** Rewrites an error of the plugin's own requests in place, before the app sees it. */
   async explainError(_error: unknown): Promise<void> {}
 
-  /** Runs a request by the rule of http/retry.ts. */
-  withRetries<T>(
-    request: (isRetry: boolean) => Promise<T>,
-    options: DatabaseRetryOptions,
-  ): Promise<T> {
-    return withRetries(request, { ...options, log: this.log, liveness: this.liveness });
-  }
-
   // Information
 
   /** Returns the same value as PouchDB's `id()`. */
   abstract id(): Promise<string>;
-
-  /** False if that is unknown. It may take a request. Never rejects. */
-  isCouchDB(): Promise<boolean> {
-    return Promise.resolve(false);
-  }
 
   abstract info(): Promise<DatabaseInfo>;
 
@@ -172,26 +138,6 @@ export abstract class Database {
 
   /** Makes the next {@link info} call ask the database. */
   forgetInfo(): void {}
-
-  /** Whether a server may have purged a revision. True until {@link info} has shown no purge. */
-  get mayHavePurges(): boolean {
-    return this.isRemote && this.#latestPurgeCount !== 0;
-  }
-
-  /** The number of purges in the first result of {@link info}, or `Infinity` before there is one. */
-  get initialPurgeCount(): number {
-    return this.#initialPurgeCount ?? Infinity;
-  }
-
-  /** The number of purges in the latest result of {@link info}, or 0 before there is one. */
-  get purgeCount(): number {
-    return this.#latestPurgeCount ?? 0;
-  }
-
-  protected recordPurgeCount(info: DatabaseInfo): void {
-    this.#latestPurgeCount = purgeCountOf(info);
-    this.#initialPurgeCount ??= this.#latestPurgeCount;
-  }
 
   /** Checks that the database exists, and creates it if PouchDB would. */
   async ensureExists(): Promise<void> {}
@@ -222,13 +168,6 @@ export abstract class Database {
   /** Returns a reader of the changes that pass the app's wrappers and the filter. */
   abstract openFeed(options: FeedOptions): ChangesReader;
 
-  /**
-   * Requests rows with all leaves, without a filter or retries. The result is not validated.
-   *
-   * @param operation - What the request is for. Used in error messages.
-   */
-  abstract readFeedPage(page: PageParams, operation: string, signal: AbortSignal): Promise<unknown>;
-
   /** Returns the documents that the `first` option selects, or `undefined` if it does not apply. */
   listPriorityDocs(_first: First, _settings: TransferSettings): Promise<DocLeaves[] | undefined> {
     return Promise.resolve(undefined);
@@ -239,14 +178,6 @@ export abstract class Database {
 
   /** Returns what reads documents and their attachments, for one attempt. */
   abstract createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader;
-
-  /**
-   * Requests a few revisions or their descendants, without retries. The result is that of `bulkGet`,
-   * and is not validated. Only for CouchDB: see server-checks.ts.
-   *
-   * @param operation - What the request is for. Used in error messages.
-   */
-  abstract readFromAllReplicas(revisions: RevisionRef[], operation: string): Promise<unknown>;
 
   /**
    * Reads a revision with its history and attachment stubs, if that needs no request.
@@ -281,16 +212,6 @@ export abstract class Database {
     };
   }
 
-  /** Returns the attachments of `docs` that must not be read with `getAttachment`. Never rejects. */
-  async findUnreadableAttachments(docs: Doc[]): Promise<Attachment[]> {
-    // The app's replacement may store the data elsewhere.
-    if (!this.isUnmodified('getAttachment')) return [];
-    const unreadable = await findUnreadableAttachments(this.pouch, docs).catch(
-      this.log.ignoreFailureOf('Looking for lost attachments'),
-    );
-    return unreadable ?? [];
-  }
-
   /**
    * Returns the documents that `filesLast` defers, because their uploads would have large files.
    *
@@ -310,16 +231,6 @@ export abstract class Database {
   wrapBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'> {
     return withWrappers(this.pouch, 'bulkDocs', implementation, isReplicatedWrite);
   }
-
-  /** Returns which of these documents the app's own `bulkDocs` has accepted, but not written. */
-  async findDropped(docs: Doc[]): Promise<RevisionSet> {
-    if (docs.length === 0 || this.isUnmodified('bulkDocs')) return new RevisionSet();
-    const diff = await this.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
-    return new RevisionSet(missingRevisionsOf(diff));
-  }
-
-  /** Writes documents only to see the status of the response. Does nothing if that is hidden. */
-  async probeQuorum(_docs: NewDoc[]): Promise<void> {}
 
   // Checkpoints
 

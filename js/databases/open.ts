@@ -11,8 +11,8 @@ import { resolveEndpoint } from './common/private-adapter.js';
 import { CouchDatabase } from './couch/couch-database.js';
 import { findBypassedCode, Server } from './couch/server/server.js';
 import type { Database } from './database.js';
-import { PouchDatabase } from './pouch/pouch-database.js';
-import { RemotePouchDatabase } from './pouch/remote-pouch-database.js';
+import { LocalDatabase } from './local/local-database.js';
+import { PlainDatabase } from './plain/plain-database.js';
 
 export interface OpenOptions {
   /** Counts the requests to a remote database. */
@@ -24,21 +24,21 @@ export interface OpenOptions {
 /** Waits for the engine, but sends no request. Close the result when it is no longer needed. */
 export async function openDatabase(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
   const { stats, log, pluginOptions = {} } = options;
-  if (!pouch._remote) return new PouchDatabase(pouch, log);
+  if (!pouch._remote) return new LocalDatabase(pouch, log);
   const origin = getHttpOrigin(pouch);
   const endpoint = origin && (await resolveEndpoint(pouch, origin));
   if (!endpoint)
-    return new RemotePouchDatabase(pouch, log, "the adapter is not known to be PouchDB's own");
+    return new PlainDatabase(pouch, log, "the adapter is not known to be PouchDB's own");
   const reason =
     findBypassedCode(pouch) ?? (await loadEngine(log).then(() => undefined, messageOf));
-  if (reason !== undefined) return new RemotePouchDatabase(pouch, log, reason);
+  if (reason !== undefined) return new PlainDatabase(pouch, log, reason);
   return new CouchDatabase({ pouch, origin, endpoint, pluginOptions, stats, log });
 }
 
 /** Returns the database, or a new one on the plain route if the planned one can no longer be used. */
 export function usableDatabaseOf(database: Database): Database {
   const { pouch, log, whyUnusable: reason } = database;
-  return reason ? new RemotePouchDatabase(pouch, log, reason) : database;
+  return reason ? new PlainDatabase(pouch, log, reason) : database;
 }
 
 /** Runs a task with a database, and once more if it fails because the planned route has ended. */
@@ -64,11 +64,11 @@ export function serverOf(database: Database): Server | undefined {
 }
 
 /** Whether the database is a server on the plain route. */
-export function isPlainRemote(database: Database): database is RemotePouchDatabase {
-  return database instanceof RemotePouchDatabase;
+export function isPlainRemote(database: Database): database is PlainDatabase {
+  return database instanceof PlainDatabase;
 }
 
-/** Whether the database is on this device. A {@link PouchDatabase} may be remote too. */
-export function isLocal(database: Database): database is PouchDatabase & { isRemote: false } {
+/** Whether the database is on this device. */
+export function isLocal(database: Database): database is LocalDatabase {
   return !database.isRemote;
 }

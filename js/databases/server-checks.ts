@@ -17,7 +17,7 @@ import type { RevisionRef, Seq } from '../protocol/types.js';
 import { throwIfAborted } from '../util/async.js';
 import { getProperty, isArrayOf } from '../util/guards.js';
 import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from './common/changes-reader.js';
-import type { Database } from './database.js';
+import type { RemoteDatabase } from './remote-database.js';
 
 /** Reading a revision downloads its body, and one that is not found is enough. */
 export const MAX_CONFIRMING_READS = 10;
@@ -50,7 +50,7 @@ export interface LossOptions {
  * @throws if the revisions cannot be compared.
  */
 export async function findLoss(
-  database: Database,
+  database: RemoteDatabase,
   revisions: RevisionRef[],
   options: LossOptions,
 ): Promise<Loss> {
@@ -63,7 +63,7 @@ export async function findLoss(
  * @throws if it fails. It is not retried.
  */
 export async function findMissing(
-  database: Database,
+  database: RemoteDatabase,
   revisions: RevisionRef[],
 ): Promise<RevisionRef[]> {
   const diff = await database.revsDiff(toRevsDiffRequest(revisions.map(toDocLeaves)));
@@ -75,7 +75,7 @@ export async function findMissing(
  * believed. Never rejects.
  */
 export async function confirmLoss(
-  database: Database,
+  database: RemoteDatabase,
   missing: RevisionRef[],
   { isSuspected }: LossOptions,
 ): Promise<Loss> {
@@ -88,7 +88,10 @@ export async function confirmLoss(
   return purgeCount > earlierPurgeCount ? 'purgedOrLost' : 'lost';
 }
 
-async function lacksOnAllReplicas(database: Database, missing: RevisionRef[]): Promise<boolean> {
+async function lacksOnAllReplicas(
+  database: RemoteDatabase,
+  missing: RevisionRef[],
+): Promise<boolean> {
   const docs = missing.slice(0, MAX_CONFIRMING_READS).map(({ id, rev }) => ({ id, rev }));
   const operation = 'Confirming that revisions are missing';
   const request = database.readFromAllReplicas(docs, operation);
@@ -100,7 +103,7 @@ async function lacksOnAllReplicas(database: Database, missing: RevisionRef[]): P
 }
 
 /** Returns 0 if the number is unknown. */
-async function readPurgeCount(database: Database): Promise<number> {
+async function readPurgeCount(database: RemoteDatabase): Promise<number> {
   database.forgetInfo();
   const info = await database
     .optionalInfo()
@@ -118,7 +121,7 @@ async function readPurgeCount(database: Database): Promise<number> {
  * @throws if the signal aborts.
  */
 export async function findUnlisted(
-  remote: Database,
+  remote: RemoteDatabase,
   revisions: RevisionRef[],
   since: Seq,
   signal: AbortSignal,
@@ -154,7 +157,10 @@ export async function findUnlisted(
  * @param signal - Ends retries.
  * @throws if a request keeps failing in a way that may be temporary.
  */
-export async function hasWriteQuorum(database: Database, signal: AbortSignal): Promise<boolean> {
+export async function hasWriteQuorum(
+  database: RemoteDatabase,
+  signal: AbortSignal,
+): Promise<boolean> {
   const info = await database.info().catch(database.log.ignoreFailureOf('Counting the replicas'));
   const replicaCount = info?.cluster?.n ?? 1;
   const probeCount = replicaCount > 1 ? replicaCount * PROBES_PER_REPLICA : 1;
@@ -163,7 +169,7 @@ export async function hasWriteQuorum(database: Database, signal: AbortSignal): P
   return database.quorumMissCount === missesBefore;
 }
 
-async function probe(database: Database, signal: AbortSignal): Promise<void> {
+async function probe(database: RemoteDatabase, signal: AbortSignal): Promise<void> {
   const send = () => database.probeQuorum(PROBE_DOCS);
   try {
     await database.withRetries(send, { kind: 'diff', signal });

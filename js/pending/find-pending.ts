@@ -3,7 +3,7 @@
 // A document is pending if the upload records do not show that the server has one of its leaves
 // (`isOnServer` in record-view.ts). never-pending.ts has the two exceptions.
 import { Log } from '../core/log.js';
-import { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { LocalDatabase } from '../databases/local/local-database.js';
 import {
   type DatabaseArgument,
   isPouchInstance,
@@ -91,7 +91,7 @@ async function listPending(
   remote: DatabaseArgument,
   pushOptions: ReplicateOptions,
 ): Promise<string[]> {
-  const { revsById } = await scanPending(new PouchDatabase(db, new Log()), remote, pushOptions);
+  const { revsById } = await scanPending(new LocalDatabase(db, new Log()), remote, pushOptions);
   return Array.from(revsById.keys());
 }
 
@@ -115,7 +115,7 @@ export function assertRemote(caller: string, remote: unknown): asserts remote is
 
 /** @param pushOptions - The filter of the push. */
 export async function scanPending(
-  local: PouchDatabase,
+  local: LocalDatabase,
   remote: DatabaseArgument,
   pushOptions: ReplicateOptions,
   { signal, resumePoint, minSeq = 0 }: ScanOptions = {},
@@ -190,7 +190,7 @@ export async function scanPending(
 }
 
 /** Returns the latest sequence, unless another tab may still write at earlier ones. */
-async function findStableSeq(local: PouchDatabase): Promise<number | undefined> {
+async function findStableSeq(local: LocalDatabase): Promise<number | undefined> {
   const seq = await local.stableSeq(await local.updateSeq());
   return seq === undefined ? undefined : seqNumber(seq);
 }

@@ -1,8 +1,8 @@
 // Decides which of the revisions that the server lacks are reported to the app. The others stay
 // recorded as missing, because a restore check would otherwise take them for lost.
 import pMap from 'p-map';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import { MAX_CONCURRENT_TREE_READS } from '../databases/pouch/pouch-source.js';
+import { MAX_CONCURRENT_TREE_READS } from '../databases/local/current-leaves.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import type { RevisionRef } from '../protocol/types.js';
 import type { UploadRecordStore } from './record-store.js';
@@ -15,7 +15,7 @@ import type { UploadRecordStore } from './record-store.js';
  * - A leaf without a local body.
  */
 export async function selectUnsaved(
-  local: PouchDatabase,
+  local: LocalDatabase,
   recordStore: UploadRecordStore,
   missing: RevisionRef[],
 ): Promise<RevisionRef[]> {

@@ -2,8 +2,8 @@
 //
 // An edit moves a document to the end of the feed, so a reader that stops at a fixed sequence
 // misses it. The LevelDB adapters also omit a document that is edited while a page is being read.
+import type { LocalDatabase } from '../databases/local/local-database.js';
 import { createFilteredQuery } from '../databases/pouch/page-query.js';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
 import type { ReplicateOptions } from '../pouchdb-internals/members.js';
 import { toChange } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
@@ -27,7 +27,7 @@ type Visitor<Row> = (rows: Row[]) => void | Promise<void>;
  * `Infinity`.
  */
 export async function readAllChanges(
-  local: PouchDatabase,
+  local: LocalDatabase,
   options: ReplicateOptions,
   since: number,
   visit: Visitor<Change>,
@@ -65,7 +65,7 @@ export async function readAllChanges(
 
 /** Reads the feed in pages, at least up to `to`. */
 async function readRange(
-  local: PouchDatabase,
+  local: LocalDatabase,
   options: ReplicateOptions,
   { from, to }: { from: number; to: number },
   visit: Visitor<Change>,
@@ -82,7 +82,7 @@ async function readRange(
 
 /** Whether no document has moved out of this part of the feed. */
 async function hasEverySeq(
-  local: PouchDatabase,
+  local: LocalDatabase,
   { batch_size }: ReplicateOptions,
   from: number,
   to: number,
@@ -95,7 +95,7 @@ async function hasEverySeq(
 }
 
 /** Reads the winning revisions of all documents, in pages that overlap by one row. */
-async function readWinners(local: PouchDatabase, visit: Visitor<RevisionRef>): Promise<void> {
+async function readWinners(local: LocalDatabase, visit: Visitor<RevisionRef>): Promise<void> {
   let start: { startkey?: string } = {};
   while (true) {
     const { rows } = await local.call(() => local.pouch.allDocs({ ...start, limit: PAGE_ROWS }));

@@ -13,8 +13,8 @@
 // upload cannot be stored, its document stays pending. If a denial or a restore cannot be stored,
 // the records are deleted.
 import pLimit from 'p-limit';
-import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../databases/pouch/plugin-docs.js';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
+import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../databases/local/plugin-docs.js';
 import type { RevisionRef } from '../protocol/types.js';
 import { isArrayOf, isNumber } from '../util/guards.js';
 import { emitRecordsChange } from './record-events.js';
@@ -73,7 +73,7 @@ const invalidStoreKeys = new Set<string>();
  * full disk must not stop a push.
  */
 export class UploadRecordStore {
-  readonly #local: PouchDatabase;
+  readonly #local: LocalDatabase;
   readonly #docId: string;
   /** Identifies the records across all PouchDB instances of one local database. */
   readonly #key: string;
@@ -85,7 +85,7 @@ export class UploadRecordStore {
    * @param remoteId - The result of the remote database's `id()`. It changes if the server is
    *   replaced.
    */
-  constructor(local: PouchDatabase, remoteUrl: string, remoteId: string) {
+  constructor(local: LocalDatabase, remoteUrl: string, remoteId: string) {
     this.#local = local;
     this.#docId = `_local/fast-sync-uploads/${encodeURIComponent(remoteUrl)}/${encodeURIComponent(remoteId)}`;
     this.#key = `${this.#docId} ${local.pouch.adapter} ${local.pouch.name}`;

@@ -2,10 +2,11 @@
 // `sync` share one instance.
 import { hasStatus } from '../core/errors.js';
 import type { Database } from '../databases/database.js';
+import { cacheServer, loadCachedServer } from '../databases/local/known-servers.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
 import { isLocal, serverOf } from '../databases/open.js';
-import { cacheServer, loadCachedServer } from '../databases/pouch/known-servers.js';
 import { createFilteredQuery } from '../databases/pouch/page-query.js';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { isRemote, type RemoteDatabase } from '../databases/remote-database.js';
 import { findLoss, hasWriteQuorum, type LossOptions } from '../databases/server-checks.js';
 import { mayBeOutage } from '../http/error-classes.js';
 import type { DatabaseArgument, ReplicateOptions } from '../pouchdb-internals/members.js';
@@ -31,7 +32,7 @@ const SAMPLE_RANGE_GROWTH = 4;
  * to it. Returns `undefined` if no ID is cached. Sends no request.
  */
 export async function findRecordStore(
-  local: PouchDatabase,
+  local: LocalDatabase,
   remote: DatabaseArgument,
 ): Promise<UploadRecordStore | undefined> {
   const server = await loadCachedServer(local, remote);
@@ -39,15 +40,15 @@ export async function findRecordStore(
 }
 
 export class RemoteState {
-  readonly local: PouchDatabase;
+  readonly local: LocalDatabase;
   /** It is replaced if the replication changes to the plain route. */
-  remote: Database;
+  remote: RemoteDatabase;
   readonly recentPulls = new PulledRevisions();
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
   #restoreCount = 0;
 
-  constructor(local: PouchDatabase, remote: Database) {
+  constructor(local: LocalDatabase, remote: RemoteDatabase) {
     this.local = local;
     this.remote = remote;
   }
@@ -55,7 +56,7 @@ export class RemoteState {
   /** Returns `undefined` unless exactly one of the two databases is remote. */
   static between(first: Database, second: Database): RemoteState | undefined {
     const [local, remote] = first.isRemote ? [second, first] : [first, second];
-    return isLocal(local) && remote.isRemote ? new RemoteState(local, remote) : undefined;
+    return isLocal(local) && isRemote(remote) ? new RemoteState(local, remote) : undefined;
   }
 
   /** How often the server was found to have lost documents. */

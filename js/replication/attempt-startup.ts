@@ -9,9 +9,10 @@
 import { hasStatus, isLockout, RestartRequiredError } from '../core/errors.js';
 import { FeedLogin, type Interruption } from '../databases/common/changes-reader.js';
 import type { Server } from '../databases/couch/server/server.js';
+import { type CachedServer, loadCachedServer } from '../databases/local/known-servers.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
 import { serverOf } from '../databases/open.js';
-import { type CachedServer, loadCachedServer } from '../databases/pouch/known-servers.js';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { isRemote } from '../databases/remote-database.js';
 import { PullTracker } from '../pending/pull-tracker.js';
 import { PushTracker } from '../pending/push-tracker.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../pending/scope.js';
@@ -202,10 +203,17 @@ export class AttemptStartup {
 
   #createEchoes(signal: AbortSignal): Echoes | undefined {
     const { context, stages, remoteState } = this.#direction;
-    if (!remoteState || !this.#postponesEchoes) return undefined;
+    const { target } = context;
+    if (!remoteState || !this.#postponesEchoes || !isRemote(target)) return undefined;
     const { recentPulls } = remoteState;
     const earlierPulls = this.#pullMemory?.revisions;
-    return new Echoes({ context, diff: stages.diff, recentPulls, earlierPulls, signal });
+    return new Echoes({
+      context: { ...context, target },
+      diff: stages.diff,
+      recentPulls,
+      earlierPulls,
+      signal,
+    });
   }
 
   async #createPullRecorder(replicationId: string): Promise<PullRecorder | undefined> {
@@ -618,7 +626,7 @@ export class AttemptStartup {
 
 /** Returns `undefined` if there is no checkpoint, or if it cannot be read. */
 async function readLocalCheckpoint(
-  local: PouchDatabase,
+  local: LocalDatabase,
   replicationId: string,
 ): Promise<CheckpointDoc | undefined> {
   await waitForFinalCheckpoint(replicationId);

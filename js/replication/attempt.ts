@@ -4,6 +4,7 @@ import { isDenial, RestartRequiredError, throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
 import { isLocal } from '../databases/open.js';
+import { isRemote } from '../databases/remote-database.js';
 import type { PullTracker } from '../pending/pull-tracker.js';
 import type { PushTracker } from '../pending/push-tracker.js';
 import type { Batch, BatchWriteResult } from '../pipeline/batch.js';
@@ -348,7 +349,7 @@ export class Attempt implements PushAttempt {
     if (this.#hasReachedEnd || hasBuiltinLimits) return true;
     if (source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
-    return this.#hasBatchWritten && target.mayHavePurges;
+    return this.#hasBatchWritten && isRemote(target) && target.mayHavePurges;
   }
 
   /** Lets the tabs that wait for this one continue from its checkpoint. */

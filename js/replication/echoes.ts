@@ -5,6 +5,7 @@
 import { RestartRequiredError } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
 import { serverOf } from '../databases/open.js';
+import type { RemoteDatabase } from '../databases/remote-database.js';
 import {
   confirmLoss,
   findMissing,
@@ -36,7 +37,7 @@ const MIN_LISTED_IN_BACKLOG = 1_000;
 const DIFF_SIZE = 1_000;
 
 export interface EchoesOptions {
-  context: TransferContext;
+  context: TransferContext & { target: RemoteDatabase };
   diff: DiffFunction;
   /** What the same `sync` has pulled. */
   recentPulls: PulledRevisions;

@@ -4,7 +4,7 @@
 // visit with 5,000 notes on cable 16 % slower, and the push writes checkpoints without any upload.
 // No change is skipped: the push reads all of them later, and at once if the app writes anything.
 import type { StatsCollector } from '../core/stats.js';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
 import { Notifier, whenSettled } from '../util/async.js';
 
 /** How often the database is checked for changes that the pull has not written. */
@@ -17,14 +17,14 @@ const MAX_DEFERRAL_MS = 10_000;
 const MAX_DEFERRED_CHANGES = 10_000;
 
 export class FeedDeferral {
-  readonly #local: PouchDatabase;
+  readonly #local: LocalDatabase;
   readonly #pullStats: StatsCollector;
   readonly #ended = new Notifier();
   #hasEnded = false;
   /** Resolves when the latest call of {@link defer} has settled. */
   #finished: Promise<void> | undefined;
 
-  constructor(local: PouchDatabase, pullStats: StatsCollector) {
+  constructor(local: LocalDatabase, pullStats: StatsCollector) {
     this.#local = local;
     this.#pullStats = pullStats;
   }

@@ -6,7 +6,7 @@
 //
 // The first `paused` also waits for the push's checkpoint. An app may cancel the sync then, and the
 // next push would compare the pulled documents again, and upload those that have been purged since.
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
 import { Notifier, whenSettled } from '../util/async.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
 
@@ -14,13 +14,13 @@ import type { Checkpointer } from './checkpoints/checkpointer.js';
 const MAX_STALL_MS = 500;
 
 export class PushProgress {
-  readonly #local: PouchDatabase;
+  readonly #local: LocalDatabase;
   readonly #changed = new Notifier();
   /** The local sequence that the push has reached, or `undefined` unless it waits for changes. */
   #idleSeq: number | undefined;
   #checkpointer: Checkpointer | undefined;
 
-  constructor(local: PouchDatabase) {
+  constructor(local: LocalDatabase) {
     this.#local = local;
   }
 

@@ -5,6 +5,7 @@ import { stallTimeoutOf } from '../core/options.js';
 import type { StatsCollector } from '../core/stats.js';
 import type { Database } from '../databases/database.js';
 import { isLocal, openDatabase, usableDatabaseOf } from '../databases/open.js';
+import { isRemote } from '../databases/remote-database.js';
 import { RemoteState } from '../pending/remote-state.js';
 import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';
@@ -196,7 +197,7 @@ class ReplicationGroup {
     if (unusable.length > 0) {
       const [first, second] = this.#usableDatabases;
       this.#usableDatabases = [usableDatabaseOf(first), usableDatabaseOf(second)];
-      const remote = this.#usableDatabases.find(({ isRemote }) => isRemote);
+      const remote = this.#usableDatabases.find(isRemote);
       if (this.#remoteState && remote) this.#remoteState.remote = remote;
       this.#restartOthers(direction, 'the route has changed');
     }

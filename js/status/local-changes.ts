@@ -2,7 +2,7 @@
 //
 // PouchDB's adapters warn about more than ten live feeds (`Changes` in pouchdb-utils), so all
 // statuses of an instance share one. If the adapter cannot close it, it stays open for the next use.
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
 import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb-internals/listener-limit.js';
 import type { PouchInstance } from '../pouchdb-internals/members.js';
 import { createAbortController, onAbort } from '../util/async.js';
@@ -11,7 +11,7 @@ const sharedFeeds = new WeakMap<PouchInstance, SharedFeed>();
 
 /** Calls `listener` after each change of a local database, until `signal` aborts or it fails. */
 export function watchLocalChanges(
-  local: PouchDatabase,
+  local: LocalDatabase,
   listener: () => void,
   signal: AbortSignal,
 ): void {
@@ -22,13 +22,13 @@ export function watchLocalChanges(
 }
 
 class SharedFeed {
-  readonly #local: PouchDatabase;
+  readonly #local: LocalDatabase;
   readonly #listeners = new Set<() => void>();
   readonly #controller = createAbortController();
   /** Is set while the feed has listeners. */
   #endReservation: (() => void) | undefined;
 
-  constructor(local: PouchDatabase) {
+  constructor(local: LocalDatabase) {
     this.#local = local;
     this.#open().catch((error: unknown) => this.#fail(error));
   }

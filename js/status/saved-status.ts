@@ -1,6 +1,6 @@
 // Stores the progress and the time of the last sync, so that they survive a restart of the app.
-import { readLocalDoc, upsertLocalDoc } from '../databases/pouch/plugin-docs.js';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
+import { readLocalDoc, upsertLocalDoc } from '../databases/local/plugin-docs.js';
 import type { NewDoc } from '../protocol/types.js';
 import { getNumber, isArray } from '../util/guards.js';
 
@@ -17,14 +17,14 @@ export interface SavedStatus {
 }
 
 /** @param key - Identifies the replication. */
-export async function loadStatus(local: PouchDatabase, key: number): Promise<SavedStatus> {
+export async function loadStatus(local: LocalDatabase, key: number): Promise<SavedStatus> {
   const doc = await readLocalDoc(local, DOC_ID);
   const entry = entriesOf(doc).find((candidate) => getNumber(candidate, 'key') === key);
   return { done: getNumber(entry, 'done'), lastSync: getNumber(entry, 'lastSync') };
 }
 
 export async function saveStatus(
-  local: PouchDatabase,
+  local: LocalDatabase,
   key: number,
   status: SavedStatus,
 ): Promise<void> {

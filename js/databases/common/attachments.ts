@@ -6,6 +6,7 @@ import { type BinaryData, byteLengthOf, readBytes } from '../../platform/binary.
 import { computeDigest } from '../../platform/md5.js';
 import {
   findLostAttachments,
+  findUnreadableAttachments,
   restoreAttachment,
 } from '../../pouchdb-internals/adapters/attachment-storage.js';
 import type { PouchInstance } from '../../pouchdb-internals/members.js';
@@ -60,6 +61,16 @@ export async function startsAsHtml(data: BinaryData): Promise<boolean> {
   return /^\s*<(?:!doctype )?html/i.test(text);
 }
 
+/** Returns the attachments of `docs` that must not be read with `getAttachment`. Never rejects. */
+export async function findUnreadable(database: Database, docs: Doc[]): Promise<Attachment[]> {
+  // The app's replacement may store the data elsewhere.
+  if (!database.isUnmodified('getAttachment')) return [];
+  const unreadable = await findUnreadableAttachments(database.pouch, docs).catch(
+    database.log.ignoreFailureOf('Looking for lost attachments'),
+  );
+  return unreadable ?? [];
+}
+
 /** Returns `undefined` if the data has to be downloaded after all. */
 export type ReadFromTarget = () => Promise<BinaryData | undefined>;
 
@@ -92,7 +103,7 @@ async function tryToRead(
   doc: Doc,
   name: string,
 ): Promise<BinaryData | undefined> {
-  const unreadable = await target.findUnreadableAttachments([doc]);
+  const unreadable = await findUnreadable(target, [doc]);
   if (unreadable.some((attachment) => attachment === doc._attachments?.[name])) return undefined;
   return readAttachment(target.pouch, doc, name).catch(
     target.log.ignoreFailureOf('Reading a local attachment'),

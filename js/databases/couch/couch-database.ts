@@ -144,7 +144,7 @@ export class CouchDatabase extends Server {
     return createUploadFunction(this, settings, diff);
   }
 
-  override async probeQuorum(docs: NewDoc[]): Promise<void> {
+  async probeQuorum(docs: NewDoc[]): Promise<void> {
     await postOnce(this, '_bulk_docs', JSON.stringify({ docs }), {
       operation: 'Checking the write quorum',
     });

@@ -16,7 +16,7 @@ import {
 import type { FeedRow, Seq } from '../../protocol/types.js';
 import { totalJsonLength } from '../../util/json.js';
 import { ReadSizer } from '../common/read-sizer.js';
-import type { PouchSource } from './pouch-source.js';
+import { type PouchSource, queryChanges } from './pouch-source.js';
 
 /** The target size of a query with bodies. It fits a full query of ordinary documents. */
 const TARGET_QUERY_BYTES = 1_000_000;
@@ -96,6 +96,6 @@ export function createFilteredQuery(
     changesOptions: toChangesOptions(options),
     maxQueryRows: builtinReadSize(options.batch_size),
     filter,
-    query: (query) => source.changes(query),
+    query: (query) => queryChanges(source, query),
   });
 }

@@ -22,7 +22,7 @@ import {
   readFeed,
 } from '../common/changes-reader.js';
 import { PageQuery, type QueryResult } from './page-query.js';
-import type { PouchSource } from './pouch-source.js';
+import { type PouchSource, queryChanges } from './pouch-source.js';
 
 /** Rows of a page unless the app sets `batch_size`. Small documents fit into one upload. */
 const DEFAULT_PAGE_ROWS = 1_000;
@@ -259,7 +259,7 @@ export class PouchChangesReader implements ChangesReader {
     if (currentSeq < feedSeq) await repairSeqCounter(source.pouch);
     if (currentSeq === previousSeq || previousSeq >= feedSeq) return;
 
-    const query = (range: ChangesQuery) => source.changes(range);
+    const query = (range: ChangesQuery) => queryChanges(source, range);
     const pageQuery = new PageQuery({ changesOptions, maxQueryRows, filter, query });
     const { changes } = await pageQuery.read(previousSeq, currentSeq - previousSeq);
     for (const change of changes.filter(({ seq }) => seqNumber(seq) <= currentSeq)) {

@@ -23,6 +23,7 @@ import { awaitLater, throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
 import {
   findReusable,
+  findUnreadable,
   MIN_LARGE_BYTES,
   readAttachment,
   restoreAttachments,
@@ -108,7 +109,7 @@ export class PouchDownloader implements Downloader {
   async #complete(docs: Doc[], { mayReuse }: { mayReuse: boolean }): Promise<FetchResult> {
     const { source, target } = this.#context;
     const docsWithStubs = docs.filter((doc) => attachmentsOf(doc).length > 0);
-    const unreadable = await source.findUnreadableAttachments(docsWithStubs);
+    const unreadable = await findUnreadable(source, docsWithStubs);
     const errors = new Map<Doc, Error>();
     const completeDoc = async (doc: Doc) => {
       const stubs = attachmentsOf(doc);

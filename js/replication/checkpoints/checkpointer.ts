@@ -5,8 +5,8 @@ import { inspectError, RestartRequiredError } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import type { Sample } from '../../databases/common/transfer.js';
 import type { Database } from '../../databases/database.js';
+import type { LocalDatabase } from '../../databases/local/local-database.js';
 import { isLocal, isPlainRemote } from '../../databases/open.js';
-import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
 import { isThrottled } from '../../http/error-classes.js';
 import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
@@ -112,7 +112,7 @@ export class Checkpointer {
   readonly #sourceStore: CheckpointStore | undefined;
   readonly #targetStore: CheckpointStore | undefined;
   /** The database that other tabs may use too. `undefined` between two servers. */
-  readonly #local: PouchDatabase | undefined;
+  readonly #local: LocalDatabase | undefined;
   /** Keeps a late response from having any effect, because another attempt may have started. */
   readonly #abandon = new AbortController();
   #isSourceReadOnly = false;

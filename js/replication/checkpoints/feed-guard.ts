@@ -103,6 +103,6 @@ export class FeedGuard {
   }
 
   get #failureCount(): number {
-    return this.#finalFailureCount ?? this.#source.failureCount;
+    return this.#finalFailureCount ?? this.#source.liveness?.failureCount ?? 0;
   }
 }

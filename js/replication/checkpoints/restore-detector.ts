@@ -12,6 +12,7 @@
 import { RestartRequiredError } from '../../core/errors.js';
 import type { Sample } from '../../databases/common/transfer.js';
 import type { Database } from '../../databases/database.js';
+import { isRemote } from '../../databases/remote-database.js';
 import { findLoss, type Loss, type LossOptions } from '../../databases/server-checks.js';
 import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
 import type { CheckpointDoc } from '../../protocol/checkpoint.js';
@@ -110,7 +111,7 @@ export class RestoreDetector {
 
   /** A restore comes with an outage, which retries may have hidden. */
   get #failureCount(): number {
-    return this.#target.failureCount;
+    return this.#target.liveness?.failureCount ?? 0;
   }
 
   async #checkSamples(samples: Sample[][], signal: AbortSignal): Promise<void> {
@@ -154,6 +155,8 @@ export class RestoreDetector {
     options: LossOptions,
     signal: AbortSignal,
   ): Promise<Loss> {
+    // Samples are only taken from servers.
+    if (!isRemote(database)) return 'none';
     const retryOptions = { kind: 'diff', signal, competesWithUploads: true } as const;
     for (let start = 0; start < samples.length; start += this.#samplesPerRequest) {
       const batch = samples.slice(start, start + this.#samplesPerRequest);

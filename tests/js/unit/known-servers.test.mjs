@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PouchDatabase } from '../../../js/databases/pouch/pouch-database.js';
-import { cacheServer, loadCachedServer } from '../../../js/databases/pouch/known-servers.js';
+import { LocalDatabase } from '../../../js/databases/local/local-database.js';
+import { cacheServer, loadCachedServer } from '../../../js/databases/local/known-servers.js';
 import { Log } from '../../../js/core/log.js';
 import { createLocalDb, loadFreshPouchDB } from '../../support/pouchdb.mjs';
 
@@ -19,7 +19,7 @@ const PouchDB = loadFreshPouchDB();
  * @param {string} id
  */
 function saveId(db, url, id) {
-  return cacheServer(new PouchDatabase(db, new Log()), url, {
+  return cacheServer(new LocalDatabase(db, new Log()), url, {
     id,
     isCouch: true,
     usesPassword: false,
@@ -31,7 +31,7 @@ function saveId(db, url, id) {
  * @param {string} url
  */
 async function loadId(db, url) {
-  const server = await loadCachedServer(new PouchDatabase(db, new Log()), url);
+  const server = await loadCachedServer(new LocalDatabase(db, new Log()), url);
   return server?.id;
 }
 

@@ -38,7 +38,7 @@ import {
   createPrivateAdapter,
 } from '../../common/private-adapter.js';
 import { maxBufferBytesOf } from '../../common/read-sizer.js';
-import { Database } from '../../database.js';
+import { RemoteDatabase } from '../../remote-database.js';
 import { PartialDownloads } from '../attachments/partial-downloads.js';
 import { SharedDownloads } from '../attachments/shared-downloads.js';
 import { type Capabilities, capabilitiesOf } from './capabilities.js';
@@ -62,14 +62,13 @@ export interface JsonRequest extends Pick<
   body?: RequestBody;
 }
 
-export abstract class Server extends Database {
-  readonly isRemote = true;
+export abstract class Server extends RemoteDatabase {
   /** An instance like the app's, whose requests pass through the plugin's client. */
   readonly adapter: PouchInstance;
   /** The URL of the database, with a trailing slash and without credentials. */
   readonly baseUrl: string;
   readonly capabilities: Capabilities;
-  override readonly liveness: Liveness;
+  readonly liveness: Liveness;
   readonly metadata: MetadataRequests;
   readonly infoCache: InfoCache;
   readonly identity: Identity;
@@ -231,7 +230,7 @@ export abstract class Server extends Database {
     return this.identity.id();
   }
 
-  override isCouchDB(): Promise<boolean> {
+  isCouchDB(): Promise<boolean> {
     return this.identity.isCouchDB();
   }
 

@@ -1,14 +1,23 @@
-// Divides a write to a local database into calls of `bulkDocs`.
+// Divides the writes and the diffs of a local database into calls of PouchDB's methods.
+import pLimit from 'p-limit';
 import { hasStatus } from '../../core/errors.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { isMainThread, yieldToEventLoop } from '../../platform/environment.js';
 import { splitIntoSafeWrites } from '../../pouchdb-internals/adapters/attachment-storage.js';
+import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
+import { usesLevelDb } from '../../pouchdb-internals/adapters/level-changes.js';
 import type { IndexPause } from '../../pouchdb-internals/indexes.js';
 import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import type { BulkDocsResult, Doc, WholeDocument } from '../../protocol/types.js';
+import type {
+  BulkDocsResult,
+  Doc,
+  RevsDiff,
+  RevsDiffRequest,
+  WholeDocument,
+} from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { isolateFailures } from '../common/failure-run.js';
 import type { WriteFunction } from '../common/transfer.js';
-import type { CallSlicer } from './call-slicer.js';
 
 /**
  * The limits of a write on a page's main thread, in documents. About a third of its duration is one
@@ -17,7 +26,7 @@ import type { CallSlicer } from './call-slicer.js';
  */
 const MAIN_THREAD_LIMITS = { firstCount: 100, minCount: 25, maxCount: 250, targetMs: 150 };
 
-export function createPouchWrite(
+export function createLocalWrite(
   pouch: PouchInstance,
   indexPause: IndexPause,
   slicer: CallSlicer | undefined,
@@ -62,4 +71,43 @@ function fittingCount(writtenCount: number, durationMs: number): number {
   const { minCount, maxCount, targetMs } = MAIN_THREAD_LIMITS;
   const count = Math.round((writtenCount * targetMs) / durationMs);
   return Math.max(minCount, Math.min(maxCount, count));
+}
+
+/**
+ * Keeps a local database responsive if its adapter runs one statement at a time, as those for SQLite
+ * do. An app's read then waits for all earlier calls, which take three statements for each document.
+ * So diffs and writes are divided into slices of PouchDB's batch size, and only one slice runs.
+ */
+export class CallSlicer {
+  /** The documents of a slice, each with all its leaves. */
+  readonly maxDocs = BUILTIN_BATCH_SIZE;
+  readonly #enqueueSlice = pLimit(1);
+  /** The diff of a batch ends before the next one starts, because its download waits for it. */
+  readonly #enqueueDiff = pLimit(1);
+
+  /** Returns `undefined` for the adapters that are known to need no slices. */
+  static for(db: PouchInstance): CallSlicer | undefined {
+    return usesIndexedDb(db) || usesLevelDb(db) ? undefined : new CallSlicer();
+  }
+
+  /** Makes the call for one slice as soon as the earlier ones have settled. */
+  run<T>(call: () => Promise<T>): Promise<T> {
+    return this.#enqueueSlice(call);
+  }
+
+  /** Calls `compare` for each slice of the request until one fails, and joins the results. */
+  diff(
+    request: RevsDiffRequest,
+    compare: (slice: RevsDiffRequest) => Promise<RevsDiff>,
+  ): Promise<RevsDiff> {
+    return this.#enqueueDiff(async () => {
+      const remaining = Object.entries(request);
+      const diff: RevsDiff = {};
+      while (remaining.length > 0) {
+        const slice = Object.fromEntries(remaining.splice(0, this.maxDocs));
+        Object.assign(diff, await this.run(() => compare(slice)));
+      }
+      return diff;
+    });
+  }
 }

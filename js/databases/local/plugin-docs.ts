@@ -8,7 +8,7 @@ import type { NewDoc } from '../../protocol/types.js';
 import { fromCallback } from '../../util/async.js';
 import { clone } from '../../util/clone.js';
 import { getProperty, hasMethod, isArray } from '../../util/guards.js';
-import { MAX_LOCAL_DOC_IDLE_MS, type PouchDatabase } from './pouch-database.js';
+import { type LocalDatabase, MAX_LOCAL_DOC_IDLE_MS } from './local-database.js';
 
 /** Tries of an update. Conflicts are rare, and only occur if two writers overlap. */
 const MAX_UPDATE_TRIES = 5;
@@ -17,7 +17,7 @@ const MAX_UPDATE_TRIES = 5;
 type Update = object | undefined;
 
 /** Returns a document that only has an `_id` if none is stored. */
-export async function readLocalDoc(database: PouchDatabase, id: string): Promise<NewDoc> {
+export async function readLocalDoc(database: LocalDatabase, id: string): Promise<NewDoc> {
   try {
     const doc = await database.call(() => get(database.pouch, id), MAX_LOCAL_DOC_IDLE_MS);
     if (doc) return doc;
@@ -29,7 +29,7 @@ export async function readLocalDoc(database: PouchDatabase, id: string): Promise
 
 /** Creates or updates a document. After a conflict, `getUpdate` is called again. */
 export async function upsertLocalDoc(
-  database: PouchDatabase,
+  database: LocalDatabase,
   id: string,
   getUpdate: (doc: NewDoc) => Update | Promise<Update>,
 ): Promise<void> {
@@ -47,7 +47,7 @@ export async function upsertLocalDoc(
   }
 }
 
-export async function removeLocalDoc(database: PouchDatabase, id: string): Promise<void> {
+export async function removeLocalDoc(database: LocalDatabase, id: string): Promise<void> {
   await upsertLocalDoc(database, id, (doc) => (doc._rev ? { _deleted: true } : undefined));
 }
 

@@ -1,5 +1,5 @@
-// A database that is only accessed through the methods of its PouchDB instance. This is the plain
-// route, which every local database takes. remote-pouch-database.ts adapts it to a server.
+// A database on this device. It is only accessed through the methods of its PouchDB instance, with
+// workarounds for the faults of the local adapters.
 import pLimit, { type LimitFunction } from 'p-limit';
 import { hasStatus } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
@@ -18,26 +18,11 @@ import { rejectIfLost } from '../../pouchdb-internals/adapters/lost-calls.js';
 import { isOpenInOtherTab } from '../../pouchdb-internals/adapters/per-tab-sequences.js';
 import type { MethodName } from '../../pouchdb-internals/builtin-code.js';
 import { IndexPause } from '../../pouchdb-internals/indexes.js';
-import { reserveListeners } from '../../pouchdb-internals/listener-limit.js';
-import type {
-  BulkDocsRequest,
-  ChangesQuery,
-  ChangesResult,
-  PouchInstance,
-  RevisionRoot,
-  WriteOptions,
-} from '../../pouchdb-internals/members.js';
-import {
-  bulkGetWithHistories,
-  getRawReader,
-  isWrapped,
-  withoutWrappers,
-} from '../../pouchdb-internals/wrappers.js';
-import type { PageParams } from '../../protocol/changes.js';
+import type { PouchInstance, RevisionRoot } from '../../pouchdb-internals/members.js';
+import { bulkGetWithHistories, getRawReader, isWrapped } from '../../pouchdb-internals/wrappers.js';
 import { generationOf } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type {
-  BulkDocsResult,
   BulkGetResult,
   BulkGetRow,
   DatabaseInfo,
@@ -48,8 +33,7 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../../protocol/types.js';
-import { fromCallback, onAbort, throwIfAborted } from '../../util/async.js';
-import { clone } from '../../util/clone.js';
+import { fromCallback, throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
 import { withLock } from '../../util/web-locks.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
@@ -61,13 +45,12 @@ import type {
 } from '../common/downloader.js';
 import type { TransferSettings, WriteFunction } from '../common/transfer.js';
 import { Database, type DownloadContext, type RevisionTrees } from '../database.js';
-import { CallSlicer } from './call-slicer.js';
-import { CurrentLeaves } from './current-leaves.js';
+import { PouchChangesReader } from '../pouch/pouch-changes-reader.js';
+import { PouchDownloader } from '../pouch/pouch-downloader.js';
+import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';
+import { CurrentLeaves, type TreeEntry } from './current-leaves.js';
+import { CallSlicer, createLocalWrite } from './local-calls.js';
 import { PendingWrites } from './pending-writes.js';
-import { PouchChangesReader } from './pouch-changes-reader.js';
-import { PouchDownloader } from './pouch-downloader.js';
-import type { PouchSource, TreeEntry } from './pouch-source.js';
-import { createPouchWrite } from './pouch-write.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
 const MAX_IDLE_MS = 60_000;
@@ -78,7 +61,8 @@ export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 /** The queue of writes for each instance of the `indexeddb` adapter. */
 const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
 
-export class PouchDatabase extends Database implements PouchSource, RevisionTrees {
+export class LocalDatabase extends Database implements PouchSource, RevisionTrees {
+  readonly isRemote = false;
   readonly pendingWrites = new PendingWrites();
   readonly #indexPause = new IndexPause(this.pouch, () => this.updateSeq());
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
@@ -88,10 +72,6 @@ export class PouchDatabase extends Database implements PouchSource, RevisionTree
   constructor(pouch: PouchInstance, log: Log) {
     super(pouch, log);
     guardLevelChanges(pouch);
-  }
-
-  get isRemote(): boolean {
-    return Boolean(this.pouch._remote);
   }
 
   /** Whether each tab has its own sequence counter. See per-tab-sequences.ts. */
@@ -179,26 +159,8 @@ export class PouchDatabase extends Database implements PouchSource, RevisionTree
     return new PouchChangesReader({ ...options, source: this });
   }
 
-  async readFeedPage(page: PageParams, _operation: string, signal: AbortSignal): Promise<unknown> {
-    const { since, limit, seqInterval } = page;
-    const query = { style: 'all_docs', since, limit, batch_size: limit, seq_interval: seqInterval };
-    const feed = this.pouch.changes(query);
-    const stopListening = onAbort(signal, () => feed.cancel?.());
-    return Promise.resolve(feed).finally(stopListening);
-  }
-
   createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader {
     return new PouchDownloader({ ...context, source: this }, options);
-  }
-
-  readFromAllReplicas(docs: RevisionRef[]): Promise<unknown> {
-    return this.pouch.bulkGet({ docs, revs: true, latest: true });
-  }
-
-  /** Reads one page of the changes feed. */
-  changes(query: ChangesQuery): Promise<ChangesResult> {
-    const endReservation = reserveListeners(this.pouch, 1);
-    return this.call(() => this.pouch.changes(query), Infinity).finally(endReservation);
   }
 
   revsDiff(request: RevsDiffRequest, signal?: AbortSignal): Promise<RevsDiff> {
@@ -245,7 +207,6 @@ export class PouchDatabase extends Database implements PouchSource, RevisionTree
   }
 
   override async readUntransformed({ id, rev }: RevisionRef): Promise<Doc | undefined> {
-    if (this.isRemote) return undefined;
     const { pouch } = this;
     // PouchDB's `bulkGet` calls `get`.
     const methods: MethodName[] = ['get', 'bulkGet', 'getAttachment'];
@@ -260,20 +221,9 @@ export class PouchDatabase extends Database implements PouchSource, RevisionTree
   }
 
   createWrite({ options }: TransferSettings): WriteFunction {
-    return createPouchWrite(this.pouch, this.#indexPause, this.#slicer, (docs) =>
-      this.bulkDocsUnwrapped(docs, options),
+    return createLocalWrite(this.pouch, this.#indexPause, this.#slicer, (docs) =>
+      this.callWrite(prepareBulkDocs(this, docs, options)),
     );
-  }
-
-  /**
-   * Calls `bulkDocs` without its wrappers. The request is left as it is, so it can be retried. A
-   * replacement gets a copy, because it may transform the documents in place.
-   */
-  protected bulkDocsUnwrapped(docs: Doc[], { timeout }: WriteOptions): Promise<BulkDocsResult[]> {
-    const request: BulkDocsRequest = { docs, new_edits: false };
-    const bulkDocs = withoutWrappers(this.pouch, 'bulkDocs');
-    const isOwnMethod = this.isUnmodified('bulkDocs');
-    return this.callWrite(() => bulkDocs(isOwnMethod ? request : clone(request), { timeout }));
   }
 
   getCheckpoint(id: string): Promise<Doc> {

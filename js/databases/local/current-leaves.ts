@@ -10,7 +10,7 @@ import { createChangeFilter } from '../../protocol/changes.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { groupRevisions, leavesOf, leavesOfAll, revisionOf } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
-import type { DocLeaves, RevisionRef } from '../../protocol/types.js';
+import type { BulkGetResult, DocLeaves, RevisionRef } from '../../protocol/types.js';
 import {
   type FetchResult,
   mergeResults,
@@ -19,14 +19,30 @@ import {
   toResult,
   type Undelivered,
 } from '../common/downloader.js';
-import { createFilteredQuery } from './page-query.js';
-import { MAX_CONCURRENT_TREE_READS, type PouchSource } from './pouch-source.js';
+import { createFilteredQuery } from '../pouch/page-query.js';
+import type { PouchSource } from '../pouch/pouch-source.js';
 
 /** Reads of a leaf that is replaced again each time. */
 const MAX_READ_TRIES = 5;
 
+/** Revision trees to read at once. The `indexeddb` adapter reads their bodies too. */
+export const MAX_CONCURRENT_TREE_READS = 20;
+
+export interface TreeEntry {
+  isLeaf: boolean;
+  isDeleted: boolean;
+  /** `undefined` for the oldest revision that a branch has kept. */
+  parent: string | undefined;
+}
+
+/** `LocalDatabase` documents the members. */
+interface TreeSource extends PouchSource {
+  readRevisions(revisions: RevisionRef[], latest?: boolean): Promise<BulkGetResult[]>;
+  readRevisionTree(id: string): Promise<Map<string, TreeEntry>>;
+}
+
 interface CurrentLeavesOptions extends RefreshOptions {
-  source: PouchSource;
+  source: TreeSource;
 }
 
 /** Belongs to one batch. */

@@ -10,6 +10,7 @@ import {
   mayBeOutage,
 } from '../../http/error-classes.js';
 import { Liveness } from '../../http/liveness.js';
+import { captureZone } from '../../platform/timers.js';
 import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.js';
 import type { Method, PouchInstance } from '../../pouchdb-internals/members.js';
 import {
@@ -19,6 +20,7 @@ import {
 } from '../../pouchdb-internals/wrappers.js';
 import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
 import { parseBulkGetResults } from '../../protocol/bulk-get-results.js';
+import type { PageParams } from '../../protocol/changes.js';
 import { parseRevsDiff } from '../../protocol/diff-result.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import type {
@@ -31,14 +33,27 @@ import type {
   RevsDiffRequest,
   WholeDocument,
 } from '../../protocol/types.js';
-import { fromCallback, Notifier, resolveWithin, sleep, throwIfAborted } from '../../util/async.js';
+import {
+  fromCallback,
+  Notifier,
+  onAbort,
+  resolveWithin,
+  sleep,
+  throwIfAborted,
+} from '../../util/async.js';
 import { clone } from '../../util/clone.js';
 import { getProperty, isRecord, isString } from '../../util/guards.js';
 import { totalJsonLength } from '../../util/json.js';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.js';
+import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
+import type { Downloader, DownloaderOptions } from '../common/downloader.js';
 import { createObservedAdapter } from '../common/private-adapter.js';
 import type { TransferSettings, WriteFunction, WriteTally } from '../common/transfer.js';
-import { PouchDatabase } from './pouch-database.js';
+import type { DownloadContext } from '../database.js';
+import { PouchChangesReader } from '../pouch/pouch-changes-reader.js';
+import { PouchDownloader } from '../pouch/pouch-downloader.js';
+import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';
+import { RemoteDatabase } from '../remote-database.js';
 
 /** Several of PouchDB's batches share an upload up to this size, a quarter of nginx's default limit. */
 const MAX_JOINED_UPLOAD_BYTES = 250_000;
@@ -55,15 +70,17 @@ const THROTTLED_DELAY_MS = 200;
 /** How long results are delayed, so that one throttled request does not slow a sync for good. */
 const THROTTLED_PERIOD_MS = 10_000;
 
-export class RemotePouchDatabase extends PouchDatabase {
+export class PlainDatabase extends RemoteDatabase implements PouchSource {
   /** Why the planned route is not used. */
   readonly reason: string;
-  override readonly liveness: Liveness;
+  readonly liveness: Liveness;
   /**
    * PouchDB's HTTP adapter, if the database has it. Writes call it directly, because the public
    * methods hide whether a write is confirmed: its status, and every result without an `error`.
    */
   readonly #adapter: PouchInstance | undefined;
+  /** The app's own `bulkDocs` and `put` run in the zone in which the database was opened. */
+  readonly #runInZone = captureZone();
   #pendingCallCount = 0;
   readonly #becameIdle = new Notifier();
   #throttledUntil = 0;
@@ -86,7 +103,7 @@ export class RemotePouchDatabase extends PouchDatabase {
     return true;
   }
 
-  override call<T>(operation: () => PromiseLike<T>): Promise<T> {
+  call<T>(operation: () => PromiseLike<T>): Promise<T> {
     return this.#request(operation, { isUpload: false });
   }
 
@@ -127,9 +144,9 @@ export class RemotePouchDatabase extends PouchDatabase {
     this.#fallbackId = undefined;
   }
 
-  override async id(): Promise<string> {
+  async id(): Promise<string> {
     if (this.#fallbackId) return this.#fallbackId;
-    this.#pendingId ??= super.id().finally(() => {
+    this.#pendingId ??= this.call(() => this.pouch.id()).finally(() => {
       this.#pendingId = undefined;
     });
     const id = await this.#pendingId;
@@ -140,15 +157,15 @@ export class RemotePouchDatabase extends PouchDatabase {
   }
 
   /** PouchDB hides the response to `GET /`, but only CouchDB reports shards. */
-  override async isCouchDB(): Promise<boolean> {
+  async isCouchDB(): Promise<boolean> {
     const info = await this.optionalInfo().catch(
       this.log.ignoreFailureOf('Identifying the server'),
     );
     return info?.cluster?.q !== undefined;
   }
 
-  override async info(): Promise<DatabaseInfo> {
-    const info = await super.info();
+  async info(): Promise<DatabaseInfo> {
+    const info = await this.call(() => this.pouch.info());
     // PouchDB returns the body of an error response too.
     if (info.update_seq !== undefined) this.recordPurgeCount(info);
     return info;
@@ -159,14 +176,34 @@ export class RemotePouchDatabase extends PouchDatabase {
     return resolveWithin(this.info(), MAX_OPTIONAL_WAIT_MS);
   }
 
-  override async revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
+  async revsDiff(request: RevsDiffRequest): Promise<RevsDiff> {
     if (Object.keys(request).length === 0) return {};
-    const diff = await super.revsDiff(request);
+    const diff = await this.call(() => this.pouch.revsDiff(request));
     if (!this.isUnmodified('revsDiff')) return diff;
     return parseRevsDiff(diff, request, this.#contextOf('Comparing revisions'));
   }
 
-  override readRevisions(revisions: RevisionRef[]): Promise<BulkGetResult[]> {
+  openFeed(options: FeedOptions): ChangesReader {
+    return new PouchChangesReader({ ...options, source: this });
+  }
+
+  async readFeedPage(page: PageParams, _operation: string, signal: AbortSignal): Promise<unknown> {
+    const { since, limit, seqInterval } = page;
+    const query = { style: 'all_docs', since, limit, batch_size: limit, seq_interval: seqInterval };
+    const feed = this.pouch.changes(query);
+    const stopListening = onAbort(signal, () => feed.cancel?.());
+    return Promise.resolve(feed).finally(stopListening);
+  }
+
+  createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader {
+    return new PouchDownloader({ ...context, source: this }, options);
+  }
+
+  readFromAllReplicas(docs: RevisionRef[]): Promise<unknown> {
+    return this.pouch.bulkGet({ docs, revs: true, latest: true });
+  }
+
+  readRevisions(revisions: RevisionRef[]): Promise<BulkGetResult[]> {
     const bulkGet: Method<'bulkGet'> = async (query) => {
       const response = await this.call(() => withoutWrappers(this.pouch, 'bulkGet')(query));
       if (this.isUnmodified('bulkGet')) this.#validate(response);
@@ -175,7 +212,7 @@ export class RemotePouchDatabase extends PouchDatabase {
     return bulkGetWithHistories(this.pouch, { docs: revisions, revs: true, latest: true }, bulkGet);
   }
 
-  override createWrite({ options }: TransferSettings): WriteFunction {
+  createWrite({ options }: TransferSettings): WriteFunction {
     return async (tally, { signal }) => {
       for (const upload of splitIntoUploads(tally.unsent, options.batch_size)) {
         throwIfAborted(signal);
@@ -183,21 +220,32 @@ export class RemotePouchDatabase extends PouchDatabase {
         if (docs.length === 0) continue;
         if (this.#adapter && this.isUnmodified('bulkDocs'))
           await this.#upload(this.#adapter, docs, tally);
-        else tally.recordResponse(docs, await this.bulkDocsUnwrapped(docs, options));
+        else tally.recordResponse(docs, await this.#write(prepareBulkDocs(this, docs, options)));
       }
     };
   }
 
-  override async putCheckpoint(checkpoint: NewDoc): Promise<void> {
+  getCheckpoint(id: string): Promise<Doc> {
+    return this.call(() => this.pouch.get(id));
+  }
+
+  async putCheckpoint(checkpoint: NewDoc): Promise<void> {
     const adapter = this.#adapter;
-    if (!adapter || !this.isUnmodified('put')) return super.putCheckpoint(checkpoint);
+    if (!adapter || !this.isUnmodified('put')) {
+      await this.#write(() => this.pouch.put(checkpoint));
+      return;
+    }
     const put: Method<'put'> = (doc) =>
       fromCallback((callback) => adapter._put?.({ ...doc }, {}, callback));
     await this.call(() => withWrappers(this.pouch, 'put', put)(checkpoint));
   }
 
-  override async probeQuorum(docs: NewDoc[]): Promise<void> {
+  async probeQuorum(docs: NewDoc[]): Promise<void> {
     if (this.#adapter) await this.#post(this.#adapter, docs, undefined);
+  }
+
+  #write<T>(operation: () => Promise<T>): Promise<T> {
+    return this.call(() => this.#runInZone(operation));
   }
 
   async #upload(adapter: PouchInstance, docs: Doc[], tally: WriteTally): Promise<void> {

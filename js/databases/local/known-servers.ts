@@ -4,8 +4,8 @@
 import type { DatabaseArgument, PouchInstance } from '../../pouchdb-internals/members.js';
 import { getProperty, getString, isRecord } from '../../util/guards.js';
 import { canonicalUrl } from '../../util/url.js';
+import type { LocalDatabase } from './local-database.js';
 import { readLocalDoc, upsertLocalDoc } from './plugin-docs.js';
-import type { PouchDatabase } from './pouch-database.js';
 
 const DOC_ID = '_local/fast-sync-servers';
 
@@ -23,7 +23,7 @@ const serversByInstance = new WeakMap<PouchInstance, CachedServer>();
 
 /** Returns `undefined` if `local` has never reached the remote database. */
 export async function loadCachedServer(
-  local: PouchDatabase,
+  local: LocalDatabase,
   remote: DatabaseArgument,
 ): Promise<CachedServer | undefined> {
   const stored = await readStoredServer(local, remote);
@@ -33,7 +33,7 @@ export async function loadCachedServer(
 
 /** Updates the cache, and returns the ID that it now holds. */
 export async function cacheServer(
-  local: PouchDatabase,
+  local: LocalDatabase,
   remote: DatabaseArgument,
   server: CachedServer,
 ): Promise<string> {
@@ -50,7 +50,7 @@ export async function cacheServer(
 }
 
 async function readStoredServer(
-  local: PouchDatabase,
+  local: LocalDatabase,
   remote: DatabaseArgument,
 ): Promise<CachedServer | undefined> {
   const { servers } = await readLocalDoc(local, DOC_ID);
