@@ -73,7 +73,7 @@ export default {
     {
       name: 'only-the-database-interface',
       comment:
-        'This code works with any database. What it needs belongs in js/databases/database.ts.',
+        'This code works with any database. What it needs belongs in the interfaces of js/databases/.',
       severity: 'error',
       from: { path: '^js/(pipeline/|databases/common/|databases/(?!open)[^/]+$)' },
       to: { path: '^js/databases/(couch/|local/|plain/|pouch/|open\\.ts$)' },

@@ -48,7 +48,7 @@ async function tryEngine(
     if (!source || !canUseEngine(source)) return undefined;
     return await request(source, query, stats);
   } finally {
-    database.close();
+    database.close?.();
   }
 }
 

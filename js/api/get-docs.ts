@@ -6,12 +6,14 @@ import pMap from 'p-map';
 import { inspectError, revisionError } from '../core/errors.js';
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
-import type { Database, DownloadContext } from '../databases/database.js';
+import type { DownloadContext } from '../databases/common/downloader.js';
+import type { Database } from '../databases/database.js';
 import { MAX_CONCURRENT_TREE_READS } from '../databases/local/current-leaves.js';
 import { LocalDatabase } from '../databases/local/local-database.js';
 import { isLocal, isPlainRemote, serverOf, withDatabase } from '../databases/open.js';
 import { PlainDatabase } from '../databases/plain/plain-database.js';
 import { PouchDownloader } from '../databases/pouch/pouch-downloader.js';
+import type { Source } from '../databases/source.js';
 import { detectBuild, isPouchInstance } from '../pouchdb-internals/members.js';
 import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.js';
 import { docsOf } from '../protocol/bulk-get-results.js';
@@ -65,12 +67,12 @@ export async function getDocs(
 }
 
 async function fetchPlanned(
-  source: Database,
+  source: Source,
   revisions: RevisionRef[],
   context: CallContext,
 ): Promise<GetDocsResult> {
   const { state, signal, log } = context;
-  source.assertOpen();
+  source.assertOpen?.();
   const downloader = source.createDownloader(context, { signal, readsLatest: true });
   const job = downloader.enqueue(revisions);
   const docs: Doc[] = [];

@@ -2,9 +2,8 @@
 // index.ts documents it.
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
-import type { Database } from '../databases/database.js';
 import { LocalDatabase } from '../databases/local/local-database.js';
-import { withDatabase } from '../databases/open.js';
+import { type OpenDatabase, withDatabase } from '../databases/open.js';
 import { isRemote } from '../databases/remote-database.js';
 import { hasWriteQuorum } from '../databases/server-checks.js';
 import { assertLocal, assertRemote, assertValid, scanPending } from '../pending/find-pending.js';
@@ -44,7 +43,7 @@ export async function verify(
   const remotePouch = openRemote(PouchDB, remote, copy);
   const log = new Log(pluginOptions.logger).child(`${redactedUrl(remotePouch)} verify`);
   const openOptions = { stats: new StatsCollector(), log, pluginOptions };
-  const compareBothWays = async (database: Database) => {
+  const compareBothWays = async (database: OpenDatabase) => {
     if (!isRemote(database)) throw new TypeError(NOT_REMOTE);
     const remoteState = new RemoteState(new LocalDatabase(db, log), database);
     const params = { remoteState, pluginOptions, signal, repair };

@@ -13,6 +13,17 @@ import { findBypassedCode, Server } from './couch/server/server.js';
 import type { Database } from './database.js';
 import { LocalDatabase } from './local/local-database.js';
 import { PlainDatabase } from './plain/plain-database.js';
+import type { Source } from './source.js';
+import type { Target } from './target.js';
+
+/** A database in all its roles, with the members that only its owner calls. */
+export type OpenDatabase = Source &
+  Target & {
+    /** Aborts the plugin's own requests. The app's instance stays open. */
+    close?(): void;
+    /** Aborts the plugin's own requests and forgets their results, because the network has changed. */
+    resetConnections?(): void;
+  };
 
 export interface OpenOptions {
   /** Counts the requests to a remote database. */
@@ -22,7 +33,10 @@ export interface OpenOptions {
 }
 
 /** Waits for the engine, but sends no request. Close the result when it is no longer needed. */
-export async function openDatabase(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
+export async function openDatabase(
+  pouch: PouchInstance,
+  options: OpenOptions,
+): Promise<OpenDatabase> {
   const { stats, log, pluginOptions = {} } = options;
   if (!pouch._remote) return new LocalDatabase(pouch, log);
   const origin = getHttpOrigin(pouch);
@@ -36,7 +50,7 @@ export async function openDatabase(pouch: PouchInstance, options: OpenOptions): 
 }
 
 /** Returns the database, or a new one on the plain route if the planned one can no longer be used. */
-export function usableDatabaseOf(database: Database): Database {
+export function usableDatabaseOf(database: OpenDatabase): OpenDatabase {
   const { pouch, log, whyUnusable: reason } = database;
   return reason ? new PlainDatabase(pouch, log, reason) : database;
 }
@@ -45,7 +59,7 @@ export function usableDatabaseOf(database: Database): Database {
 export async function withDatabase<T>(
   pouch: PouchInstance,
   options: OpenOptions,
-  task: (database: Database) => Promise<T>,
+  task: (database: OpenDatabase) => Promise<T>,
 ): Promise<T> {
   const database = await openDatabase(pouch, options);
   try {
@@ -53,7 +67,7 @@ export async function withDatabase<T>(
   } catch (error) {
     if (!database.whyUnusable) throw error;
   } finally {
-    database.close();
+    database.close?.();
   }
   return task(usableDatabaseOf(database));
 }

@@ -1,75 +1,60 @@
-// What a database on a server has on either route, and a local one lacks.
+// What a server has on either route, for the checks whether it has lost or dropped revisions, or
+// lacks a quorum. See server-checks.ts.
 import type { Liveness } from '../http/liveness.js';
-import { withRetries } from '../http/retry.js';
 import type { PageParams } from '../protocol/changes.js';
-import { purgeCountOf } from '../protocol/database-info.js';
-import { RevisionSet } from '../protocol/revision-set.js';
-import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../protocol/revisions.js';
-import type { DatabaseInfo, Doc, NewDoc, RevisionRef } from '../protocol/types.js';
-import { Database, type DatabaseRetryOptions } from './database.js';
+import type { RevisionSet } from '../protocol/revision-set.js';
+import type {
+  DatabaseInfo,
+  Doc,
+  NewDoc,
+  RevisionRef,
+  RevsDiff,
+  RevsDiffRequest,
+} from '../protocol/types.js';
+import type { Database, DatabaseRetryOptions } from './database.js';
 
-export abstract class RemoteDatabase extends Database {
-  readonly isRemote = true;
-  abstract override readonly liveness: Liveness;
-  #quorumMissCount = 0;
-  #initialPurgeCount: number | undefined;
-  #latestPurgeCount: number | undefined;
-
-  /** The number of responses with status 202. See server-checks.ts. */
-  get quorumMissCount(): number {
-    return this.#quorumMissCount;
-  }
-
-  protected recordStatus(status: number): void {
-    if (status === 202) this.#quorumMissCount += 1;
-  }
-
+export interface RemoteDatabase extends Database {
+  readonly liveness: Liveness;
   /** The number of failed requests, during any of which the server may have been restored. */
-  get failureCount(): number {
-    return this.liveness.failureCount;
-  }
+  readonly failureCount: number;
+  /** The number of responses with status 202. */
+  readonly quorumMissCount: number;
+  /** Whether the server may have purged a revision. True until {@link info} has shown no purge. */
+  readonly mayHavePurges: boolean;
+  /** The number of purges in the first result of {@link info}, or `Infinity` before there is one. */
+  readonly initialPurgeCount: number;
+  /** The number of purges in the latest result of {@link info}, or 0 before there is one. */
+  readonly purgeCount: number;
 
   /** Runs a request by the rule of http/retry.ts. */
   withRetries<T>(
     request: (isRetry: boolean) => Promise<T>,
     options: DatabaseRetryOptions,
-  ): Promise<T> {
-    return withRetries(request, { ...options, log: this.log, liveness: this.liveness });
-  }
+  ): Promise<T>;
 
-  /** Whether a server may have purged a revision. True until {@link info} has shown no purge. */
-  get mayHavePurges(): boolean {
-    return this.#latestPurgeCount !== 0;
-  }
+  /** False if that is unknown. It may take a request. Never rejects. */
+  isCouchDB(): Promise<boolean>;
 
-  /** The number of purges in the first result of {@link info}, or `Infinity` before there is one. */
-  get initialPurgeCount(): number {
-    return this.#initialPurgeCount ?? Infinity;
-  }
+  info(): Promise<DatabaseInfo>;
 
-  /** The number of purges in the latest result of {@link info}, or 0 before there is one. */
-  get purgeCount(): number {
-    return this.#latestPurgeCount ?? 0;
-  }
+  /** Like {@link info}, but may give up and return `undefined`. */
+  optionalInfo(): Promise<DatabaseInfo | undefined>;
 
-  protected recordPurgeCount(info: DatabaseInfo): void {
-    this.#latestPurgeCount = purgeCountOf(info);
-    this.#initialPurgeCount ??= this.#latestPurgeCount;
-  }
+  /** Makes the next {@link info} call ask the server. */
+  forgetInfo?(): void;
+
+  /** Compares revisions with one request, without retries. */
+  revsDiff(request: RevsDiffRequest): Promise<RevsDiff>;
 
   /** Returns which of these documents the app's own `bulkDocs` has accepted, but not written. */
-  async findDropped(docs: Doc[]): Promise<RevisionSet> {
-    if (docs.length === 0 || this.isUnmodified('bulkDocs')) return new RevisionSet();
-    const diff = await this.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
-    return new RevisionSet(missingRevisionsOf(diff));
-  }
+  findDropped(docs: Doc[]): Promise<RevisionSet>;
 
   /**
    * Requests rows with all leaves, without a filter or retries. The result is not validated.
    *
    * @param operation - What the request is for. Used in error messages.
    */
-  abstract readFeedPage(page: PageParams, operation: string, signal: AbortSignal): Promise<unknown>;
+  readFeedPage(page: PageParams, operation: string, signal: AbortSignal): Promise<unknown>;
 
   /**
    * Requests a few revisions or their descendants, without retries. The result is that of `bulkGet`,
@@ -77,13 +62,10 @@ export abstract class RemoteDatabase extends Database {
    *
    * @param operation - What the request is for. Used in error messages.
    */
-  abstract readFromAllReplicas(revisions: RevisionRef[], operation: string): Promise<unknown>;
-
-  /** False if that is unknown. It may take a request. Never rejects. */
-  abstract isCouchDB(): Promise<boolean>;
+  readFromAllReplicas(revisions: RevisionRef[], operation: string): Promise<unknown>;
 
   /** Writes documents only to see the status of the response. Does nothing if that is hidden. */
-  abstract probeQuorum(docs: NewDoc[]): Promise<void>;
+  probeQuorum(docs: NewDoc[]): Promise<void>;
 }
 
 export function isRemote<T extends Database>(database: T): database is T & RemoteDatabase {

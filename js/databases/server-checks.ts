@@ -104,7 +104,7 @@ async function lacksOnAllReplicas(
 
 /** Returns 0 if the number is unknown. */
 async function readPurgeCount(database: RemoteDatabase): Promise<number> {
-  database.forgetInfo();
+  database.forgetInfo?.();
   const info = await database
     .optionalInfo()
     .catch(database.log.ignoreFailureOf('Counting the purges'));

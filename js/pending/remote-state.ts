@@ -1,10 +1,9 @@
 // Tracks which revisions the remote database of a running replication has. Both directions of a
 // `sync` share one instance.
 import { hasStatus } from '../core/errors.js';
-import type { Database } from '../databases/database.js';
 import { cacheServer, loadCachedServer } from '../databases/local/known-servers.js';
 import type { LocalDatabase } from '../databases/local/local-database.js';
-import { isLocal, serverOf } from '../databases/open.js';
+import { isLocal, type OpenDatabase, serverOf } from '../databases/open.js';
 import { createFilteredQuery } from '../databases/pouch/page-query.js';
 import { isRemote, type RemoteDatabase } from '../databases/remote-database.js';
 import { findLoss, hasWriteQuorum, type LossOptions } from '../databases/server-checks.js';
@@ -42,19 +41,19 @@ export async function findRecordStore(
 export class RemoteState {
   readonly local: LocalDatabase;
   /** It is replaced if the replication changes to the plain route. */
-  remote: RemoteDatabase;
+  remote: OpenDatabase & RemoteDatabase;
   readonly recentPulls = new PulledRevisions();
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
   #restoreCount = 0;
 
-  constructor(local: LocalDatabase, remote: RemoteDatabase) {
+  constructor(local: LocalDatabase, remote: OpenDatabase & RemoteDatabase) {
     this.local = local;
     this.remote = remote;
   }
 
   /** Returns `undefined` unless exactly one of the two databases is remote. */
-  static between(first: Database, second: Database): RemoteState | undefined {
+  static between(first: OpenDatabase, second: OpenDatabase): RemoteState | undefined {
     const [local, remote] = first.isRemote ? [second, first] : [first, second];
     return isLocal(local) && isRemote(remote) ? new RemoteState(local, remote) : undefined;
   }

@@ -91,7 +91,7 @@ export class Batch {
     const waitForAll = writesWholeBatches(this.#params.context);
     const { docs, undelivered } = await job.next(waitForAll);
     // The documents may have been prefetched before the app has replaced a method.
-    this.#params.context.source.assertUsable();
+    this.#params.context.source.assertUsable?.();
     const { waiting } = this.#params.stages;
     for (const doc of docs)
       if (waiting.has(doc._id)) waiting.recordHistory(doc._id, historyOf(doc));

@@ -1,10 +1,13 @@
 // What the stages of a pipeline have in common.
+import type { DownloadContext } from '../databases/common/downloader.js';
 import type { TransferSettings } from '../databases/common/transfer.js';
-import type { Database, DownloadContext } from '../databases/database.js';
+import type { Source } from '../databases/source.js';
+import type { Target } from '../databases/target.js';
 
 /** One direction of a replication, between two opened databases. */
 export interface TransferContext extends DownloadContext, TransferSettings {
-  source: Database;
+  source: Source;
+  target: Target;
   /** Batches have PouchDB's size, and each one starts after the checkpoint of the previous one. */
   hasBuiltinLimits?: boolean;
 }

@@ -122,7 +122,7 @@ export class DiffShortcuts {
     if (seqNumber(last.seq) < (await source.updateSeq())) return false;
     let byteCount = 0;
     for (const leaf of leavesOfAll(changes)) {
-      const doc = await source.readUntransformed(leaf);
+      const doc = await source.readUntransformed?.(leaf);
       byteCount += doc ? uploadBytesOf(doc) : Infinity;
       if (byteCount > MAX_UNCOMPARED_BYTES) return false;
     }

@@ -285,7 +285,7 @@ export class Pipeline {
       if (earlierBatches) await earlierBatches;
       if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
-        await target.waitForIndexes();
+        await target.waitForIndexes?.();
       }
       // Deletions give an index nothing to show, so the next batch counts as the first.
       const hasOnlyDeletions = page.changes.every(({ row }) => row.deleted);

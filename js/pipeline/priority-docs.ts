@@ -28,7 +28,7 @@ export interface PriorityDocsParams {
 /** Fetches and writes the documents, and returns those revisions that the target is sure to have. */
 export async function replicatePriorityDocs(params: PriorityDocsParams): Promise<RevisionRef[]> {
   const { context, stages, first, observer, signal } = params;
-  const rows = await context.source.listPriorityDocs(first, context);
+  const rows = await context.source.listPriorityDocs?.(first, context);
   if (!rows || signal.aborted) return [];
   const diff = await stages.diff(rows, signal);
   await observer?.recordDiff(rows, diff);

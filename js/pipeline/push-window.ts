@@ -2,7 +2,7 @@
 // an app that is closed loses the diffs of all unfinished ones. On a slow uplink, it could spend
 // each visit on repeating them.
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
-import type { Database } from '../databases/database.js';
+import type { Target } from '../databases/target.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 
 /** The time that a batch may spend on transferring data. It is a fraction of a short visit. */
@@ -12,11 +12,11 @@ const WINDOW_MS = 3_000;
 const DIFF_SHARE = 1 / 3;
 
 export class PushWindow {
-  readonly #target: Database;
+  readonly #target: Target;
   #maxChanges = Infinity;
   #unfinishedCount = 0;
 
-  constructor(target: Database) {
+  constructor(target: Target) {
     this.#target = target;
   }
 
@@ -41,7 +41,7 @@ export class PushWindow {
     await finished;
     this.#unfinishedCount -= changeCount;
     const { missing } = await diff;
-    const latencyMs = (missing.isEmpty ? 1 : 2) * this.#target.roundTripMs;
+    const latencyMs = (missing.isEmpty ? 1 : 2) * (this.#target.roundTripMs ?? 0);
     const transferMs = Math.max(0, performance.now() - startedAt - latencyMs);
     // The next changes may all be missing, even if an interrupted call has uploaded these.
     const workShare = Math.max(missing.documentCount / changeCount, DIFF_SHARE);

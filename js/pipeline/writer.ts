@@ -124,14 +124,15 @@ export class DocumentWriter {
    */
   findLargeUploads(docs: Doc[], signal: AbortSignal): Promise<LackingFiles[]> {
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
-    return this.#context.target.findLargeUploads({ docs, signal, readAncestor });
+    const large = this.#context.target.findLargeUploads?.({ docs, signal, readAncestor });
+    return large ?? Promise.resolve([]);
   }
 
   /** What a wrapper would make of the revision is unknown. */
   async #readAncestor(revision: RevisionRef): Promise<Doc | undefined> {
     const { source, target } = this.#context;
     if (isWrapped(target.pouch, 'bulkDocs')) return undefined;
-    return source.readUntransformed(revision);
+    return source.readUntransformed?.(revision);
   }
 }
 

@@ -288,7 +288,7 @@ export class AttemptStartup {
     const { source } = this.#direction.context;
     throwIfAborted(this.#options.signal);
     this.#speculative = this.#startPipeline(guess);
-    if (guess.knownServer?.isCouch) source.prepareReads();
+    if (guess.knownServer?.isCouch) source.prepareReads?.();
   }
 
   /** Returns the speculative pipeline if the checkpoints agree with its guess. */
@@ -348,7 +348,7 @@ export class AttemptStartup {
       if (!usesPassword) continue;
       const start = database === source ? await this.#guessLoginFeed(guessing) : undefined;
       throwIfAborted(signal);
-      await (start ? this.#logInWithFeed(server, start) : database.ensureExists());
+      await (start ? this.#logInWithFeed(server, start) : database.ensureExists?.());
     }
   }
 
@@ -397,7 +397,7 @@ export class AttemptStartup {
 
   async #ensureDatabasesExist(): Promise<void> {
     const { source, target } = this.#direction.context;
-    await Promise.all([source.ensureExists(), target.ensureExists()]);
+    await Promise.all([source.ensureExists?.(), target.ensureExists?.()]);
   }
 
   /** Computes the replication ID from the databases' current IDs, and opens the record store. */
@@ -578,7 +578,7 @@ export class AttemptStartup {
     try {
       const transfer = replicatePriorityDocs({ context, stages, first, observer, signal });
       // This comes second, so that the request for the feed is among the first ones.
-      context.source.prepareReads();
+      context.source.prepareReads?.();
       const stored = await transfer;
       if (!signal.aborted)
         this.#direction.emitFirst(Array.from(new Set(stored.map(({ id }) => id))));

@@ -214,8 +214,8 @@ export class Attempt implements PushAttempt {
   async #diff(): Promise<TaskResult> {
     const { source, target, stats } = this.#direction.context;
     this.#reportFailure();
-    source.assertOpen();
-    target.assertOpen();
+    source.assertOpen?.();
+    target.assertOpen?.();
     const batch = this.#currentBatch();
     const { changes } = batch.page;
     if (this.#direction.isPush) this.#direction.pushProgress?.markActive();
@@ -226,7 +226,7 @@ export class Attempt implements PushAttempt {
     if (!diff.missing.isEmpty && !this.#signal.aborted) {
       this.#direction.status.onTransferStarted();
       // Whether an upload was purged can only be told from the number of purges before it.
-      target.prefetchInfo();
+      target.prefetchInfo?.();
     }
     await (this.#push ?? this.#pull)?.recordDiff(changes, diff);
     if (this.#direction.isPush && diff.failed.length === 0 && !this.#signal.aborted) {

@@ -1,7 +1,8 @@
 // The state of one direction of a replication that outlives its attempts.
 import { builtinReadSize } from '../core/options.js';
-import type { Database } from '../databases/database.js';
 import { isPlainRemote } from '../databases/open.js';
+import type { Source } from '../databases/source.js';
+import type { Target } from '../databases/target.js';
 import type { RemoteState } from '../pending/remote-state.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
@@ -27,7 +28,7 @@ import type { CatchUpLock, DirectionName } from './tabs/catch-up-lock.js';
 /** Connects a direction with the other direction of a `sync`. */
 export interface DirectionHooks {
   /** Returns the source and the target for the next attempt. */
-  chooseDatabases(): [Database, Database];
+  chooseDatabases(): [Source, Target];
   /** Returns the ID of the checkpoint documents, given the results of the databases' `id()`. */
   computeReplicationId(sourceId: string, targetId: string): Promise<string>;
   /** Resolves when this direction may send its first requests. */
@@ -188,7 +189,7 @@ export class Direction {
     if (this.#unsavedSince === undefined) return;
     const { source, options } = this.context;
     if (isRelativeSeq(options.since)) {
-      if (feedGuard.needsEarlyCheckpoint) source.forgetInfo();
+      if (feedGuard.needsEarlyCheckpoint) source.forgetInfo?.();
       const { update_seq: currentSeq } = await source.info();
       if (currentSeq === undefined) throw new Error('The source does not report its update_seq');
       feedGuard.recordPosition(currentSeq);

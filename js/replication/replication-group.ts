@@ -3,8 +3,7 @@
 import { Log } from '../core/log.js';
 import { stallTimeoutOf } from '../core/options.js';
 import type { StatsCollector } from '../core/stats.js';
-import type { Database } from '../databases/database.js';
-import { isLocal, openDatabase, usableDatabaseOf } from '../databases/open.js';
+import { isLocal, type OpenDatabase, openDatabase, usableDatabaseOf } from '../databases/open.js';
 import { isRemote } from '../databases/remote-database.js';
 import { RemoteState } from '../pending/remote-state.js';
 import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.js';
@@ -94,9 +93,9 @@ function warnIfOpenedUnseen(pouch: PouchInstance, log: Log): void {
 class ReplicationGroup {
   readonly #params: StartParams;
   /** The source and target of the first direction, as they were opened. */
-  readonly #databases: [Database, Database];
+  readonly #databases: [OpenDatabase, OpenDatabase];
   /** The same two, on the routes that the next attempt takes. */
-  #usableDatabases: [Database, Database];
+  #usableDatabases: [OpenDatabase, OpenDatabase];
   readonly #log: Log;
   readonly #remoteState: RemoteState | undefined;
   /** The direction that uploads to a server, if there is one. */
@@ -111,7 +110,7 @@ class ReplicationGroup {
   #restoreCountAtPush = Infinity;
   #stopWatchingConnectivity: (() => void) | undefined;
 
-  constructor(params: StartParams, databases: [Database, Database], log: Log) {
+  constructor(params: StartParams, databases: [OpenDatabase, OpenDatabase], log: Log) {
     const { directions, emitter, statusStore, pluginOptions } = params;
     const push = directions.find(({ target }) => target._remote);
     this.#params = params;
@@ -192,7 +191,7 @@ class ReplicationGroup {
   }
 
   /** Returns the source and the target. If a route changes, the other direction restarts too. */
-  #chooseDatabases(direction: DirectionParams): [Database, Database] {
+  #chooseDatabases(direction: DirectionParams): [OpenDatabase, OpenDatabase] {
     const unusable = this.#usableDatabases.filter(({ whyUnusable }) => whyUnusable);
     if (unusable.length > 0) {
       const [first, second] = this.#usableDatabases;
@@ -262,7 +261,7 @@ class ReplicationGroup {
 
   #onConnectivityChange({ isNewNetwork }: ConnectivityChange): void {
     if (isNewNetwork) {
-      for (const database of this.#databases) database.resetConnections();
+      for (const database of this.#databases) database.resetConnections?.();
     }
     for (const direction of this.#runningDirections)
       this.#replicators.get(direction)?.wakeUp(isNewNetwork);
@@ -297,7 +296,7 @@ class ReplicationGroup {
     this.#catchUpLock?.markStopped(this.#nameOf(direction));
     if (this.#runningDirections.size > 0) return;
     this.#stopWatchingConnectivity?.();
-    for (const database of this.#databases) database.close();
+    for (const database of this.#databases) database.close?.();
   }
 
   /** The direction that ends last waits for the local writes of both. */

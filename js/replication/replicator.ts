@@ -354,7 +354,7 @@ export class Replicator {
       local && inspectError(thrown).code === undefined ? await local.recoverFrom(thrown) : thrown;
     if (isKnownToBeDeleted(source.pouch) || isKnownToBeDeleted(target.pouch))
       error = new DatabaseDeletedError();
-    for (const database of [source, target]) await database.explainError(error);
+    for (const database of [source, target]) await database.explainError?.(error);
     return error;
   }
 

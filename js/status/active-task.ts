@@ -1,16 +1,16 @@
 // Maintains the entry of a replication in `PouchDB.activeTasks`, which exists since PouchDB 8.
-import type { Database } from '../databases/database.js';
+import type { Source } from '../databases/source.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import { canonicalUrl } from '../util/url.js';
 
 export class ActiveTask {
-  readonly #source: Database;
+  readonly #source: Source;
   readonly #label: string;
   #id: string | undefined;
   #completedCount = 0;
 
-  constructor(source: Database, isLive: boolean) {
+  constructor(source: Source, isLive: boolean) {
     this.#source = source;
     this.#label = isLive ? 'continuous replication' : 'replication';
   }

@@ -7,6 +7,13 @@ import type { RevisionOutcome } from '../../protocol/bulk-get-results.js';
 import type { DiffResult } from '../../protocol/diff-result.js';
 import type { Change, Doc, DocLeaves, RevisionRef } from '../../protocol/types.js';
 import { flatMap } from '../../util/lists.js';
+import type { Database } from '../database.js';
+import type { TransferSettings } from './transfer.js';
+
+export interface DownloadContext extends Omit<TransferSettings, 'options'> {
+  /** The database that the documents are for. Attachments that it has are not downloaded. */
+  target: Database;
+}
 
 export interface DownloaderOptions {
   /** While this returns true, the target is not searched for attachments. */

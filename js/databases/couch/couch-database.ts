@@ -30,9 +30,12 @@ import { fromCallback, throwIfAborted } from '../../util/async.js';
 import { isRecord } from '../../util/guards.js';
 import { utf8Length } from '../../util/json.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
-import type { Downloader, DownloaderOptions } from '../common/downloader.js';
+import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.js';
 import type { TransferSettings, WriteFunction, WriteRequest } from '../common/transfer.js';
-import type { DatabaseRetryOptions, DownloadContext } from '../database.js';
+import type { DatabaseRetryOptions } from '../database.js';
+import type { RemoteDatabase } from '../remote-database.js';
+import type { Source } from '../source.js';
+import type { Target } from '../target.js';
 import { CouchDownloader } from './documents/couch-downloader.js';
 import { CouchChangesReader } from './feed/couch-changes-reader.js';
 import { listPriorityDocs } from './feed/priority-rows.js';
@@ -47,7 +50,7 @@ const PRIMING = 'Priming the preflight cache';
 
 const COMPARING = 'Comparing revisions';
 
-export class CouchDatabase extends Server {
+export class CouchDatabase extends Server implements Source, Target, RemoteDatabase {
   // As a source
 
   openFeed(options: FeedOptions): ChangesReader {
@@ -70,15 +73,12 @@ export class CouchDatabase extends Server {
     return this.requestJson(path, { operation, isOptional: true });
   }
 
-  override listPriorityDocs(
-    first: First,
-    settings: TransferSettings,
-  ): Promise<DocLeaves[] | undefined> {
+  listPriorityDocs(first: First, settings: TransferSettings): Promise<DocLeaves[] | undefined> {
     return listPriorityDocs(this, first, settings);
   }
 
   /** Sends an empty `_bulk_get`, so that a browser has cached its CORS preflight, if it needs one. */
-  override prepareReads(): void {
+  prepareReads(): void {
     if (isNodeBuild() || !globals.origin || this.liveness.origin === globals.origin) return;
     lookUp(this, 'preflight', [], { operation: PRIMING }).catch(this.log.ignoreFailureOf(PRIMING));
   }
@@ -136,7 +136,7 @@ export class CouchDatabase extends Server {
     return parseRevsDiff(response, request, { operation: COMPARING, url: this.baseUrl });
   }
 
-  override findLargeUploads(request: WriteRequest): Promise<LackingFiles[]> {
+  findLargeUploads(request: WriteRequest): Promise<LackingFiles[]> {
     return findLargeUploads(this, request);
   }
 

@@ -36,18 +36,21 @@ import type {
 import { fromCallback, throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
 import { withLock } from '../../util/web-locks.js';
+import { BaseDatabase } from '../common/base-database.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type {
+  DownloadContext,
   Downloader,
   DownloaderOptions,
   Refresh,
   RefreshOptions,
 } from '../common/downloader.js';
 import type { TransferSettings, WriteFunction } from '../common/transfer.js';
-import { Database, type DownloadContext, type RevisionTrees } from '../database.js';
 import { PouchChangesReader } from '../pouch/pouch-changes-reader.js';
 import { PouchDownloader } from '../pouch/pouch-downloader.js';
 import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';
+import type { Source, SourceTrees } from '../source.js';
+import type { Target, TargetTrees } from '../target.js';
 import { CurrentLeaves, type TreeEntry } from './current-leaves.js';
 import { CallSlicer, createLocalWrite } from './local-calls.js';
 import { PendingWrites } from './pending-writes.js';
@@ -61,7 +64,7 @@ export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 /** The queue of writes for each instance of the `indexeddb` adapter. */
 const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
 
-export class LocalDatabase extends Database implements PouchSource, RevisionTrees {
+export class LocalDatabase extends BaseDatabase implements Source, Target, PouchSource {
   readonly isRemote = false;
   readonly pendingWrites = new PendingWrites();
   readonly #indexPause = new IndexPause(this.pouch, () => this.updateSeq());
@@ -149,7 +152,7 @@ export class LocalDatabase extends Database implements PouchSource, RevisionTree
     return this.call(() => this.pouch.info());
   }
 
-  override async stableSeq(seq: Seq): Promise<Seq | undefined> {
+  async stableSeq(seq: Seq): Promise<Seq | undefined> {
     if (!this.hasPerTabSequences) return seq;
     if (await isOpenInOtherTab(this.pouch.name)) return undefined;
     return Math.min(seqNumber(seq), await this.updateSeq());
@@ -206,7 +209,7 @@ export class LocalDatabase extends Database implements PouchSource, RevisionTree
     return results;
   }
 
-  override async readUntransformed({ id, rev }: RevisionRef): Promise<Doc | undefined> {
+  async readUntransformed({ id, rev }: RevisionRef): Promise<Doc | undefined> {
     const { pouch } = this;
     // PouchDB's `bulkGet` calls `get`.
     const methods: MethodName[] = ['get', 'bulkGet', 'getAttachment'];
@@ -216,7 +219,7 @@ export class LocalDatabase extends Database implements PouchSource, RevisionTree
     return read.catch(this.log.ignoreFailureOf('Reading a revision'));
   }
 
-  override waitForIndexes(): Promise<void> {
+  waitForIndexes(): Promise<void> {
     return this.#indexPause.wait();
   }
 
@@ -234,7 +237,7 @@ export class LocalDatabase extends Database implements PouchSource, RevisionTree
     await this.callWrite(() => this.pouch.put(doc), MAX_LOCAL_DOC_IDLE_MS);
   }
 
-  override get revisionTrees(): RevisionTrees | undefined {
+  get revisionTrees(): (SourceTrees & TargetTrees) | undefined {
     return this.pouch._getRevisionTree === undefined ? undefined : this;
   }
 

@@ -45,15 +45,17 @@ import { clone } from '../../util/clone.js';
 import { getProperty, isRecord, isString } from '../../util/guards.js';
 import { totalJsonLength } from '../../util/json.js';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.js';
+import { BaseRemoteDatabase } from '../common/base-database.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
-import type { Downloader, DownloaderOptions } from '../common/downloader.js';
+import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.js';
 import { createObservedAdapter } from '../common/private-adapter.js';
 import type { TransferSettings, WriteFunction, WriteTally } from '../common/transfer.js';
-import type { DownloadContext } from '../database.js';
 import { PouchChangesReader } from '../pouch/pouch-changes-reader.js';
 import { PouchDownloader } from '../pouch/pouch-downloader.js';
 import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';
-import { RemoteDatabase } from '../remote-database.js';
+import type { RemoteDatabase } from '../remote-database.js';
+import type { Source } from '../source.js';
+import type { Target } from '../target.js';
 
 /** Several of PouchDB's batches share an upload up to this size, a quarter of nginx's default limit. */
 const MAX_JOINED_UPLOAD_BYTES = 250_000;
@@ -70,10 +72,14 @@ const THROTTLED_DELAY_MS = 200;
 /** How long results are delayed, so that one throttled request does not slow a sync for good. */
 const THROTTLED_PERIOD_MS = 10_000;
 
-export class PlainDatabase extends RemoteDatabase implements PouchSource {
+export class PlainDatabase
+  extends BaseRemoteDatabase
+  implements Source, Target, RemoteDatabase, PouchSource
+{
   /** Why the planned route is not used. */
   readonly reason: string;
   readonly liveness: Liveness;
+  readonly needsSequentialRequests = true;
   /**
    * PouchDB's HTTP adapter, if the database has it. Writes call it directly, because the public
    * methods hide whether a write is confirmed: its status, and every result without an `error`.
@@ -97,10 +103,6 @@ export class PlainDatabase extends RemoteDatabase implements PouchSource {
     this.#adapter =
       origin && createObservedAdapter(pouch, origin, ({ status }) => this.recordStatus(status));
     log.warn("Using PouchDB's requests, without the engine", reason);
-  }
-
-  override get needsSequentialRequests(): boolean {
-    return true;
   }
 
   call<T>(operation: () => PromiseLike<T>): Promise<T> {

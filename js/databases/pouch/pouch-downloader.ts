@@ -33,6 +33,7 @@ import {
   totalStubBytes,
 } from '../common/attachments.js';
 import {
+  type DownloadContext,
   type Downloader,
   type DownloaderOptions,
   type FetchJob,
@@ -44,7 +45,6 @@ import {
   withWholeDocuments,
 } from '../common/downloader.js';
 import { maxBufferBytesOf } from '../common/read-sizer.js';
-import type { DownloadContext } from '../database.js';
 import type { PouchSource } from './pouch-source.js';
 import { RevisionQueue } from './revision-queue.js';
 

@@ -11,8 +11,9 @@ import { withoutWrappers } from '../../pouchdb-internals/wrappers.js';
 import type { BulkDocsResult, BulkGetResult, Doc, RevisionRef } from '../../protocol/types.js';
 import { clone } from '../../util/clone.js';
 import type { Database } from '../database.js';
+import type { Source } from '../source.js';
 
-export interface PouchSource extends Database {
+export interface PouchSource extends Source {
   /** Only a local database can have a sequence counter for each tab. See per-tab-sequences.ts. */
   readonly hasPerTabSequences?: boolean;
   /**

@@ -1,6 +1,6 @@
 // Reads and writes the checkpoint document of one database, and remembers its last known state.
 import { hasStatus } from '../../core/errors.js';
-import type { Database } from '../../databases/database.js';
+import type { CheckpointDatabase } from '../../databases/checkpoint-database.js';
 import type { RetryOptions } from '../../http/retry.js';
 import {
   type CheckpointDoc,
@@ -24,7 +24,7 @@ const MAX_WRITE_CONFLICTS = 5;
 export const MAX_SAMPLED_REVISIONS = 100;
 
 export interface CheckpointStoreOptions {
-  database: Database;
+  database: CheckpointDatabase;
   replicationId: string;
   sessionId: string;
   /**
@@ -41,7 +41,7 @@ export interface WriteOptions extends Pick<RetryOptions, 'competesWithUploads'> 
 }
 
 export class CheckpointStore {
-  readonly database: Database;
+  readonly database: CheckpointDatabase;
   readonly #options: CheckpointStoreOptions;
   #lastKnown: CheckpointDoc | undefined;
   /** When `#lastKnown` was read. It is reset by the first write, which makes use of that read. */

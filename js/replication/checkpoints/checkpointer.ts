@@ -3,8 +3,8 @@
 // checks that the database was not restored.
 import { inspectError, RestartRequiredError } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
+import type { CheckpointDatabase } from '../../databases/checkpoint-database.js';
 import type { Sample } from '../../databases/common/transfer.js';
-import type { Database } from '../../databases/database.js';
 import type { LocalDatabase } from '../../databases/local/local-database.js';
 import { isLocal, isPlainRemote } from '../../databases/open.js';
 import { isThrottled } from '../../http/error-classes.js';
@@ -63,8 +63,8 @@ export async function waitForFinalCheckpoint(replicationId: string): Promise<voi
 }
 
 export interface CheckpointerOptions {
-  source: Database;
-  target: Database;
+  source: CheckpointDatabase;
+  target: CheckpointDatabase;
   replicationId: string;
   /** PouchDB's `checkpoint` option. */
   mode: ReplicateOptions['checkpoint'];
@@ -141,7 +141,7 @@ export class Checkpointer {
   constructor(options: CheckpointerOptions) {
     const { source, target, replicationId, mode, signal } = options;
     const abandoned = this.#abandon.signal;
-    const createStore = (database: Database) =>
+    const createStore = (database: CheckpointDatabase) =>
       new CheckpointStore({
         database,
         replicationId,
@@ -367,7 +367,7 @@ export class Checkpointer {
     if (!sourceDoc) {
       // Either the source has lost its document, or it is read-only. A write shows which, but only
       // once PouchDB has recreated a database that was deleted.
-      await this.#options.source.ensureExists();
+      await this.#options.source.ensureExists?.();
       await this.#writeSource({ last_seq: 0 });
     }
     if (!this.#writableSourceStore) return targetDoc.last_seq;

@@ -16,7 +16,7 @@ import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../supp
 import '../../support/virtual-time.mjs';
 
 /** @import { CouchDatabase } from '../../../js/databases/couch/couch-database.js' */
-/** @import { DownloadContext } from '../../../js/databases/database.js' */
+/** @import { DownloadContext } from '../../../js/databases/common/downloader.js' */
 /** @import { FetchResult } from '../../../js/databases/common/downloader.js' */
 /** @import { Doc, RevisionRef } from '../../../js/protocol/types.js' */
 /** @import { Options } from '../../../js/public-types.js' */

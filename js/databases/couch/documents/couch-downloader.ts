@@ -22,13 +22,13 @@ import { awaitLater, throwIfAborted } from '../../../util/async.js';
 import { flatMap } from '../../../util/lists.js';
 import { restoreAttachments, totalStubBytes } from '../../common/attachments.js';
 import type {
+  DownloadContext,
   Downloader,
   DownloaderOptions,
   FetchJob,
   FetchResult,
 } from '../../common/downloader.js';
 import { maxBufferBytesOf } from '../../common/read-sizer.js';
-import type { DownloadContext } from '../../database.js';
 import { BulkAttachmentRequest } from '../attachments/bulk-attachments.js';
 import { findSharingDocs } from '../attachments/shared-downloads.js';
 import { defaultDownloadLimits, defaultReadSettings, Job } from '../job.js';

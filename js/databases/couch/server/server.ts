@@ -32,13 +32,13 @@ import type { DatabaseInfo } from '../../../protocol/types.js';
 import type { Options } from '../../../public-types.js';
 import { isRecord } from '../../../util/guards.js';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../../util/url.js';
+import { BaseRemoteDatabase } from '../../common/base-database.js';
 import {
   adapterHeadersOf,
   createDefaultFetch,
   createPrivateAdapter,
 } from '../../common/private-adapter.js';
 import { maxBufferBytesOf } from '../../common/read-sizer.js';
-import { RemoteDatabase } from '../../remote-database.js';
 import { PartialDownloads } from '../attachments/partial-downloads.js';
 import { SharedDownloads } from '../attachments/shared-downloads.js';
 import { type Capabilities, capabilitiesOf } from './capabilities.js';
@@ -62,7 +62,7 @@ export interface JsonRequest extends Pick<
   body?: RequestBody;
 }
 
-export abstract class Server extends RemoteDatabase {
+export abstract class Server extends BaseRemoteDatabase {
   /** An instance like the app's, whose requests pass through the plugin's client. */
   readonly adapter: PouchInstance;
   /** The URL of the database, with a trailing slash and without credentials. */
@@ -129,22 +129,24 @@ export abstract class Server extends RemoteDatabase {
 
   // The connection
 
+  abstract prepareReads(): void;
+
   /** Whether requests are known to have a password, from PouchDB or from the app's `fetch`. */
   get usesPassword(): boolean {
     return usesBasicAuth(this.#options.endpoint.headers) || this.client.login.hasSentPassword;
   }
 
-  override get roundTripMs(): number {
+  get roundTripMs(): number {
     return this.transport.roundTripMs ?? 0;
   }
 
-  override get whyUnusable(): string | undefined {
+  get whyUnusable(): string | undefined {
     this.#whyUnusable ??= hasTrapped() ? 'the engine trapped' : findBypassedCode(this.pouch);
     return this.#whyUnusable;
   }
 
-  /** Call this before each request too. */
-  override assertUsable(): void {
+  /** Call this before each request, and before a prefetched result is used. */
+  assertUsable(): void {
     const reason = this.whyUnusable;
     if (reason) throw new RestartRequiredError(reason);
   }
@@ -159,14 +161,14 @@ export abstract class Server extends RemoteDatabase {
     if (!this.transport.usesAppFetch) expectParallelRequests(this.baseUrl);
   }
 
-  override resetConnections(): void {
+  resetConnections(): void {
     this.client.resetConnections();
     this.infoCache.forget();
     this.identity.forget();
   }
 
   /** A checkpoint that is being written gets a few more seconds. */
-  override close(): void {
+  close(): void {
     this.client.close();
     this.partialDownloads.close();
     this.sharedDownloads.close();
@@ -202,7 +204,7 @@ export abstract class Server extends RemoteDatabase {
    * Removes parts of a password that PouchDB has misparsed, and in a browser adds the setting that
    * blocks the request.
    */
-  override async explainError(error: unknown): Promise<void> {
+  async explainError(error: unknown): Promise<void> {
     if (!isRecord(error)) return;
     const { usesGlobalFetch, hasResponded, isUnreachable } = this.transport;
     const { pouch, origin, endpoint } = this.#options;
@@ -242,15 +244,15 @@ export abstract class Server extends RemoteDatabase {
     return this.infoCache.readOptional();
   }
 
-  override prefetchInfo(): void {
+  prefetchInfo(): void {
     this.infoCache.prefetch();
   }
 
-  override forgetInfo(): void {
+  forgetInfo(): void {
     this.infoCache.forget();
   }
 
-  override ensureExists(): Promise<void> {
+  ensureExists(): Promise<void> {
     return this.infoCache.ensureExists();
   }
 

@@ -1,0 +1,154 @@
+// What the implementations have in common. The interfaces in js/databases/ document the members.
+import type { Log } from '../../core/log.js';
+import type { Liveness } from '../../http/liveness.js';
+import { withRetries } from '../../http/retry.js';
+import type { MethodName } from '../../pouchdb-internals/builtin-code.js';
+import type { ArgsOf, Method, PouchInstance } from '../../pouchdb-internals/members.js';
+import {
+  isBuiltinHttpMethod,
+  isBuiltinMethod,
+  isWrapped,
+  withWrappers,
+} from '../../pouchdb-internals/wrappers.js';
+import { isEmptyDatabase, purgeCountOf } from '../../protocol/database-info.js';
+import { type DiffFunction, missingInFeedOrder } from '../../protocol/diff-result.js';
+import { RevisionSet } from '../../protocol/revision-set.js';
+import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../../protocol/revisions.js';
+import { seqNumber } from '../../protocol/sequences.js';
+import type { DatabaseInfo, Doc, RevsDiff, RevsDiffRequest, Seq } from '../../protocol/types.js';
+import { throwIfAborted } from '../../util/async.js';
+import { getProperty } from '../../util/guards.js';
+import type { DatabaseRetryOptions } from '../database.js';
+
+export abstract class BaseDatabase {
+  readonly pouch: PouchInstance;
+  readonly log: Log;
+  abstract readonly isRemote: boolean;
+
+  constructor(pouch: PouchInstance, log: Log) {
+    this.pouch = pouch;
+    this.log = log;
+  }
+
+  abstract info(): Promise<DatabaseInfo>;
+
+  /** @param signal - Stops a local database between two slices. */
+  abstract revsDiff(request: RevsDiffRequest, signal?: AbortSignal): Promise<RevsDiff>;
+
+  isUnmodified(name: MethodName): boolean {
+    return this.isRemote
+      ? isBuiltinHttpMethod(this.pouch, name)
+      : isBuiltinMethod(this.pouch, name);
+  }
+
+  get hasCustomFeed(): boolean {
+    return !this.isUnmodified('changes') || isWrapped(this.pouch, 'changes');
+  }
+
+  get canSkipDiff(): boolean {
+    return this.isUnmodified('revsDiff');
+  }
+
+  get needsEveryCheckpoint(): boolean {
+    return !this.isUnmodified('put');
+  }
+
+  async updateSeq(): Promise<number> {
+    const info = await this.info();
+    return seqNumber(info.update_seq);
+  }
+
+  optionalInfo(): Promise<DatabaseInfo | undefined> {
+    return this.info();
+  }
+
+  async isEmpty(): Promise<boolean> {
+    try {
+      const info = await this.optionalInfo();
+      return info !== undefined && isEmptyDatabase(info);
+    } catch (error) {
+      this.log.debug('Checking for an empty database failed; assuming that it is not', error);
+      return false;
+    }
+  }
+
+  createDiff(): DiffFunction {
+    return async (rows, signal) => {
+      throwIfAborted(signal);
+      const diff = await this.revsDiff(toRevsDiffRequest(rows), signal);
+      return { missing: missingInFeedOrder(diff, rows), failed: [] };
+    };
+  }
+
+  wrapBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'> {
+    return withWrappers(this.pouch, 'bulkDocs', implementation, isReplicatedWrite);
+  }
+
+  withCheckpointRetries<T>(task: () => Promise<T>, _options: DatabaseRetryOptions): Promise<T> {
+    return task();
+  }
+}
+
+export abstract class BaseRemoteDatabase extends BaseDatabase {
+  readonly isRemote = true;
+  abstract readonly liveness: Liveness;
+  #quorumMissCount = 0;
+  #initialPurgeCount: number | undefined;
+  #latestPurgeCount: number | undefined;
+
+  get quorumMissCount(): number {
+    return this.#quorumMissCount;
+  }
+
+  protected recordStatus(status: number): void {
+    if (status === 202) this.#quorumMissCount += 1;
+  }
+
+  get failureCount(): number {
+    return this.liveness.failureCount;
+  }
+
+  withRetries<T>(
+    request: (isRetry: boolean) => Promise<T>,
+    options: DatabaseRetryOptions,
+  ): Promise<T> {
+    return withRetries(request, { ...options, log: this.log, liveness: this.liveness });
+  }
+
+  get mayHavePurges(): boolean {
+    return this.#latestPurgeCount !== 0;
+  }
+
+  get initialPurgeCount(): number {
+    return this.#initialPurgeCount ?? Infinity;
+  }
+
+  get purgeCount(): number {
+    return this.#latestPurgeCount ?? 0;
+  }
+
+  protected recordPurgeCount(info: DatabaseInfo): void {
+    this.#latestPurgeCount = purgeCountOf(info);
+    this.#initialPurgeCount ??= this.#latestPurgeCount;
+  }
+
+  async findDropped(docs: Doc[]): Promise<RevisionSet> {
+    if (docs.length === 0 || this.isUnmodified('bulkDocs')) return new RevisionSet();
+    const diff = await this.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
+    return new RevisionSet(missingRevisionsOf(diff));
+  }
+
+  assertOpen(): void {
+    // This is the error of PouchDB's methods (`adapterFun` in pouchdb-utils).
+    if (this.pouch._closed) throw new Error('database is closed');
+  }
+
+  stableSeq(seq: Seq): Promise<Seq> {
+    return Promise.resolve(seq);
+  }
+}
+
+/** Whether the wrappers have left the call as it was, apart from its documents. */
+function isReplicatedWrite(...[request, options]: ArgsOf<'bulkDocs'>): boolean {
+  return request.new_edits === false && !getProperty(options, 'new_edits');
+}

@@ -1,0 +1,66 @@
+// The database from which a replication reads.
+import type { DatabaseInfo, Doc, DocLeaves, RevisionRef, Seq } from '../protocol/types.js';
+import type { First } from '../public-types.js';
+import type { CheckpointDatabase } from './checkpoint-database.js';
+import type { ChangesReader, FeedOptions } from './common/changes-reader.js';
+import type {
+  DownloadContext,
+  Downloader,
+  DownloaderOptions,
+  Refresh,
+  RefreshOptions,
+} from './common/downloader.js';
+import type { TransferSettings } from './common/transfer.js';
+
+export interface Source extends CheckpointDatabase {
+  /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */
+  readonly hasCustomFeed: boolean;
+  /** Only if the database shows the whole history of its documents, as every local adapter does. */
+  readonly revisionTrees?: SourceTrees | undefined;
+
+  info(): Promise<DatabaseInfo>;
+
+  /** Makes the next {@link info} call ask the database. */
+  forgetInfo?(): void;
+
+  /** Returns the latest sequence. Only that of a local database is exact. */
+  updateSeq(): Promise<number>;
+
+  /**
+   * Returns the latest sequence up to `seq` before which no further change can appear, or
+   * `undefined` while another tab may write at any sequence.
+   */
+  stableSeq(seq: Seq): Promise<Seq | undefined>;
+
+  /** Returns a reader of the changes that pass the app's wrappers and the filter. */
+  openFeed(options: FeedOptions): ChangesReader;
+
+  /** Returns the documents that the `first` option selects, or `undefined` if it does not apply. */
+  listPriorityDocs?(first: First, settings: TransferSettings): Promise<DocLeaves[] | undefined>;
+
+  /** Prepares the connection, so that the first read of documents is faster. */
+  prepareReads?(): void;
+
+  /** Returns what reads documents and their attachments, for one attempt. */
+  createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader;
+
+  /**
+   * Call this before a prefetched result is used.
+   *
+   * @throws {RestartRequiredError} if {@link whyUnusable} is set.
+   */
+  assertUsable?(): void;
+
+  /**
+   * Reads a revision with its history and attachment stubs. Absent if that would need a request.
+   *
+   * @returns `undefined` if that fails, as after a compaction, or if the app's code may transform
+   *   what a replication reads.
+   */
+  readUntransformed?(revision: RevisionRef): Promise<Doc | undefined>;
+}
+
+export interface SourceTrees {
+  /** Takes the place of `latest=true`, with which a server is asked. */
+  followEdits(options: RefreshOptions): Refresh;
+}

@@ -1,0 +1,44 @@
+// The database to which a replication writes.
+import type { LackingFiles } from '../core/progress.js';
+import type { StatsCollector } from '../core/stats.js';
+import type { Method } from '../pouchdb-internals/members.js';
+import type { DiffFunction } from '../protocol/diff-result.js';
+import type { RevisionRef } from '../protocol/types.js';
+import type { CheckpointDatabase } from './checkpoint-database.js';
+import type { TransferSettings, WriteFunction, WriteRequest } from './common/transfer.js';
+
+export interface Target extends CheckpointDatabase {
+  /** The app's own `revsDiff` may exclude documents, so it has to see every change. */
+  readonly canSkipDiff: boolean;
+  /** The shortest wait for a response so far, or 0 before the first one. Absent if not measured. */
+  readonly roundTripMs?: number;
+  /** Only if the database shows the whole history of its documents, as every local adapter does. */
+  readonly revisionTrees?: TargetTrees | undefined;
+
+  /** @param stats - Counts the retries. */
+  createDiff(stats?: StatsCollector): DiffFunction;
+
+  /** Keep the function for all attempts, as it may adapt. Call it through {@link wrapBulkDocs}. */
+  createWrite(settings: TransferSettings, diff: DiffFunction): WriteFunction;
+
+  /** Returns `bulkDocs` for one call, with the app's code around or instead of `implementation`. */
+  wrapBulkDocs(implementation: Method<'bulkDocs'>): Method<'bulkDocs'>;
+
+  /** Starts to read the database's information in the background, unless it was requested before. */
+  prefetchInfo?(): void;
+
+  /**
+   * Returns the documents that `filesLast` defers, because their uploads would have large files.
+   *
+   * @param request - The data of its attachments is not read yet.
+   */
+  findLargeUploads?(request: WriteRequest): Promise<LackingFiles[]>;
+
+  /** Lets the app's open indexes catch up with what was written. */
+  waitForIndexes?(): Promise<void>;
+}
+
+export interface TargetTrees {
+  /** Whether the database has a descendant of the revision. */
+  hasDescendant(revision: RevisionRef): Promise<boolean>;
+}
