@@ -1,7 +1,5 @@
 // The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like the built-in functions, they return
 // their emitter synchronously. The replication itself starts afterwards.
-import type { Call, CallDirection } from '../replication/extension.js';
-import { EXTENSIONS } from './extensions.js';
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
 import {
@@ -22,7 +20,9 @@ import {
 } from '../pouchdb-internals/replication-options.js';
 import type { Options } from '../public-types.js';
 import { defineEmitterClasses, forwardWrites } from '../replication/emitters.js';
+import type { Call, CallDirection } from '../replication/extension.js';
 import { type StartParams, startReplication } from '../replication/replication-group.js';
+import { EXTENSIONS } from './extensions.js';
 
 export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
 

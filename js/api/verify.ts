@@ -1,13 +1,12 @@
 // Implements `verify()`, which finds the exact difference between a local and a remote database.
 // index.ts documents it.
-import { compressionHooksOf } from '../extensions/compression/index.js';
-import { ServerPair } from '../replication/server-pair.js';
 import { Log } from '../core/log.js';
 import { StatsCollector } from '../core/stats.js';
-import { hasWriteQuorum } from '../databases/checks/write-quorum.js';
-import type { Database } from '../databases/database.js';
-import { withDatabase } from '../databases/open.js';
-import { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { LocalDatabase } from '../databases/local/local-database.js';
+import { type OpenDatabase, withDatabase } from '../databases/open.js';
+import { isRemote } from '../databases/remote-database.js';
+import { hasWriteQuorum } from '../databases/server-checks.js';
+import { compressionHooksOf } from '../extensions/compression/index.js';
 import {
   assertLocal,
   assertRemote,
@@ -25,10 +24,13 @@ import {
 } from '../pouchdb-internals/members.js';
 import { normalizeOptions } from '../pouchdb-internals/replication-options.js';
 import type { VerifyOptions, VerifyResult } from '../public-types.js';
+import { ServerPair } from '../replication/server-pair.js';
 import { onAbort } from '../util/async.js';
 import { hasMethod, isRecord } from '../util/guards.js';
 import { callListener } from '../util/listeners.js';
 import { canonicalUrl, redactedUrl } from '../util/url.js';
+
+const NOT_REMOTE = 'verify: the second argument must be a remote database or its URL';
 
 export async function verify(
   db: unknown,
@@ -48,8 +50,9 @@ export async function verify(
   const remotePouch = openRemote(PouchDB, remote, copy);
   const log = new Log(pluginOptions.logger).child(`${redactedUrl(remotePouch)} verify`);
   const openOptions = { stats: new StatsCollector(), log, pluginOptions };
-  const compareBothWays = async (database: Database) => {
-    const remoteState = new RemoteState(new ServerPair(new PouchDatabase(db, log), database));
+  const compareBothWays = async (database: OpenDatabase) => {
+    if (!isRemote(database)) throw new TypeError(NOT_REMOTE);
+    const remoteState = new RemoteState(new ServerPair(new LocalDatabase(db, log), database));
     const params = { remoteState, pluginOptions, signal, repair, createHooks: compressionHooksOf };
     return {
       missingOnLocal: await findMissing(
@@ -77,7 +80,7 @@ function openRemote(
   if (typeof remote !== 'string') return remote;
   // Opening a name that is not a URL would create a local database.
   if (!canonicalUrl(remote, { ...PouchDB.__defaults, ...options }).includes('://')) {
-    throw new TypeError('verify: the second argument must be a remote database or its URL');
+    throw new TypeError(NOT_REMOTE);
   }
   return new PouchDB(remote, { ...options, skip_setup: true });
 }

@@ -1,6 +1,5 @@
 // One page of changes on its way to the target. Its diff and its documents are requested in
 // advance, so `diff()` and `transfer()` rarely have to wait for them.
-import type { BatchInfo } from './hooks.js';
 import { FastSyncError, isDenial, throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
@@ -27,6 +26,7 @@ import { canonicalUrl } from '../util/url.js';
 import { writesWholeBatches } from './batch-limits.js';
 import type { TransferContext } from './context.js';
 import { findDeletions } from './deletions.js';
+import type { BatchInfo } from './hooks.js';
 import type { Stages } from './stages.js';
 import { forEachPart, type Transfer, type WriteOptions } from './transfer.js';
 import type { WriteResult } from './writer.js';
@@ -98,7 +98,7 @@ export class Batch implements BatchInfo {
   /** Adds the documents that cannot be written now to the waiting ones, and returns the others. */
   #selectWritable({ docs, undelivered }: FetchResult, { hasMore }: { hasMore: boolean }): Doc[] {
     // The documents may have been prefetched before the app has replaced a method.
-    this.#params.context.source.assertUsable();
+    this.#params.context.source.assertUsable?.();
     const { waiting } = this.#params.stages;
     for (const doc of docs)
       if (waiting.has(doc._id)) waiting.recordHistory(doc._id, historyOf(doc));

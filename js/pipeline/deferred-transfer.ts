@@ -5,10 +5,13 @@
 //
 // A local database gets all files that have arrived since its last write. PouchDB hashes a `Blob` in
 // small asynchronous steps (`binaryMd5` in pouchdb-md5), which only overlap within one write.
-import { Transfer, forEachPart } from './transfer.js';
 import { builtinReadSize } from '../core/options.js';
-import type { DownloaderOptions, FetchJob, FetchResult } from '../databases/common/downloader.js';
-import { mergeResults } from '../databases/common/fetch-results.js';
+import {
+  type DownloaderOptions,
+  type FetchJob,
+  type FetchResult,
+  mergeResults,
+} from '../databases/common/downloader.js';
 import { maxBufferBytesOf } from '../databases/common/read-sizer.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
@@ -18,6 +21,7 @@ import { Notifier, throwIfAborted } from '../util/async.js';
 import type { TransferContext } from './context.js';
 import { findDeletions } from './deletions.js';
 import type { Stages } from './stages.js';
+import { forEachPart, Transfer } from './transfer.js';
 import type { DeferredDocument, WaitingDocuments } from './waiting-documents.js';
 import type { WriteResult } from './writer.js';
 

@@ -2,7 +2,7 @@
 // ends with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
 //
 // The comparison of pulled revisions is only postponed. See replication/known-revisions/.
-import { totalStubBytes } from '../databases/common/attachment-stubs.js';
+import { totalStubBytes } from '../databases/common/attachments.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
 import { attachmentsOf, leavesOfAll } from '../protocol/revisions.js';
@@ -130,7 +130,7 @@ export class DiffShortcuts {
     if (seqNumber(last.seq) < (await source.updateSeq())) return false;
     let byteCount = 0;
     for (const leaf of leavesOfAll(changes)) {
-      const doc = await source.readUntransformed(leaf);
+      const doc = await source.readUntransformed?.(leaf);
       byteCount += doc ? uploadBytesOf(doc) : Infinity;
       if (byteCount > MAX_UNCOMPARED_BYTES) return false;
     }

@@ -1,7 +1,6 @@
 // Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
-import { Transfer } from './transfer.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
 import {
   type ChangesPage,
@@ -10,9 +9,13 @@ import {
   type FeedPage,
   FIRST_PAGE_ROWS,
 } from '../databases/common/changes-reader.js';
-import type { DownloaderOptions, FetchJob, FetchResult } from '../databases/common/downloader.js';
+import {
+  type DownloaderOptions,
+  type FetchJob,
+  type FetchResult,
+  withWholeDocuments,
+} from '../databases/common/downloader.js';
 import { FailureRun } from '../databases/common/failure-run.js';
-import { withWholeDocuments } from '../databases/common/fetch-results.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { hasOpenIndex } from '../pouchdb-internals/indexes.js';
@@ -38,6 +41,7 @@ import { DeferredTransfer, type DeferredTransferOptions } from './deferred-trans
 import { type DiffHints, DiffShortcuts } from './diff-shortcuts.js';
 import { PushWindow } from './push-window.js';
 import type { Stages } from './stages.js';
+import { Transfer } from './transfer.js';
 
 /** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */
 const FETCH_BUFFER_SHARE = 3 / 4;
@@ -286,7 +290,7 @@ export class Pipeline {
       if (earlierBatches) await earlierBatches;
       if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
-        await target.waitForIndexes();
+        await target.waitForIndexes?.();
       }
       // Deletions give an index nothing to show, so the next batch counts as the first.
       const hasOnlyDeletions = page.changes.every(({ row }) => row.deleted);

@@ -11,6 +11,7 @@ import type {
   RefreshOptions,
 } from '../databases/common/downloader.js';
 import type { SendUpload, WriteRequest } from '../databases/common/transfer.js';
+import { isRemote } from '../databases/remote-database.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { Change, Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
@@ -107,9 +108,10 @@ export async function forEachPart(
 
 /** Call this before a write to the target, and the returned function after it. */
 export function prepareQuorumCheck({ target, hooks }: TransferContext): () => Promise<void> {
-  const missesBefore = target.quorumMissCount;
+  const countMisses = () => (isRemote(target) ? target.quorumMissCount : 0);
+  const missesBefore = countMisses();
   return async () => {
-    if (target.quorumMissCount > missesBefore)
+    if (countMisses() > missesBefore)
       await hooks.run((each) => each.onDoubt?.({ type: 'noQuorum' }));
   };
 }

@@ -13,7 +13,7 @@ import { RestartRequiredError } from '../core/restarts.js';
 import { MAX_LISTING_DELAY_MS } from '../databases/common/changes-reader.js';
 import { type Backoff, MIN_WORK_DELAY_MS } from '../http/backoff.js';
 import { isDeletion, withLeaves } from '../protocol/revisions.js';
-import type { Change, Doc, RevisionRef, Seq, LackingFiles } from '../protocol/types.js';
+import type { Change, Doc, LackingFiles, RevisionRef, Seq } from '../protocol/types.js';
 import { RetryRounds } from './retry-rounds.js';
 
 /**

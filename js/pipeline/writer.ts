@@ -1,12 +1,16 @@
 // Writes documents to the target with `new_edits: false`, which keeps their revisions and
 // histories.
-import type { WriteFunction, WriteRequest } from '../databases/common/transfer.js';
-import { type Sample, WriteTally } from '../databases/common/write-tally.js';
+import {
+  type Sample,
+  type WriteFunction,
+  type WriteRequest,
+  WriteTally,
+} from '../databases/common/transfer.js';
 import type { Method } from '../pouchdb-internals/members.js';
 import { isWrapped } from '../pouchdb-internals/wrappers.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { revisionOf } from '../protocol/revisions.js';
-import type { BulkDocsResult, Doc, RevisionRef, LackingFiles } from '../protocol/types.js';
+import type { BulkDocsResult, Doc, LackingFiles, RevisionRef } from '../protocol/types.js';
 import { whenSettled } from '../util/async.js';
 import { isPlainObject } from '../util/clone.js';
 import type { TransferContext } from './context.js';
@@ -114,14 +118,15 @@ export class DocumentWriter {
    */
   findLargeUploads(docs: Doc[], signal: AbortSignal): Promise<LackingFiles[]> {
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
-    return this.#context.target.findLargeUploads({ docs, signal, readAncestor });
+    const large = this.#context.target.findLargeUploads?.({ docs, signal, readAncestor });
+    return large ?? Promise.resolve([]);
   }
 
   /** What a wrapper would make of the revision is unknown. */
   async #readAncestor(revision: RevisionRef): Promise<Doc | undefined> {
     const { source, target } = this.#context;
     if (isWrapped(target.pouch, 'bulkDocs')) return undefined;
-    return source.readUntransformed(revision);
+    return source.readUntransformed?.(revision);
   }
 }
 

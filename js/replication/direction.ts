@@ -1,12 +1,9 @@
 // The state of one direction of a replication that outlives its attempts.
-import type { Attempt } from './attempt.js';
-import type { KnownRevisions } from './known-revisions/known-revisions.js';
-import type { ServerPair } from './server-pair.js';
-import { HookList, type Outcome } from '../pipeline/hooks.js';
-import type { AttemptView, Call, CallDirection, Extension } from './extension.js';
-import type { Database } from '../databases/database.js';
 import { isPlainRemote } from '../databases/open.js';
+import type { Source } from '../databases/source.js';
+import type { Target } from '../databases/target.js';
 import type { TransferContext } from '../pipeline/context.js';
+import { HookList, type Outcome } from '../pipeline/hooks.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
 import {
   type BuiltinReplication,
@@ -16,18 +13,22 @@ import {
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
 import type { Seq } from '../protocol/types.js';
 import { ActiveTask } from './active-task.js';
+import type { Attempt } from './attempt.js';
 import { BuiltinLimits } from './builtin-limits.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
 import { FeedGuard } from './checkpoints/feed-guard.js';
 import { OwnCheckpoint } from './checkpoints/own-checkpoint.js';
 import type { Replication } from './emitters.js';
+import type { AttemptView, Call, CallDirection, Extension } from './extension.js';
 import type { FeedDeferral } from './feed-deferral.js';
+import type { KnownRevisions } from './known-revisions/known-revisions.js';
 import type { PushProgress } from './push-progress.js';
+import type { ServerPair } from './server-pair.js';
 
 /** What a direction needs from its call, and so from the other direction of a `sync`. */
 export interface Group {
   /** Returns the source and the target for the next attempt. */
-  chooseDatabases(): [Database, Database];
+  chooseDatabases(): [Source, Target];
   /** Returns the ID of the checkpoint documents, given the results of the databases' `id()`. */
   computeReplicationId(sourceId: string, targetId: string): Promise<string>;
   /** Resolves when this direction may send its first requests. */
@@ -168,7 +169,7 @@ export class Direction {
     if (this.#unsavedSince === undefined) return;
     const { source, options } = this.context;
     if (isRelativeSeq(options.since)) {
-      if (feedGuard.needsEarlyCheckpoint) source.forgetInfo();
+      if (feedGuard.needsEarlyCheckpoint) source.forgetInfo?.();
       const { update_seq: currentSeq } = await source.info();
       if (currentSeq === undefined) throw new Error('The source does not report its update_seq');
       feedGuard.recordPosition(currentSeq);

@@ -1,9 +1,9 @@
 // Emits the events of one direction of a replication as PouchDB's replicator does, in its order, and
 // keeps their counters. See `replicate` in pouchdb-replication.
-import type { HookEvent } from '../pipeline/hooks.js';
 import { inspectError, isDenial } from '../core/errors.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
 import { isNetworkError, markAsNetworkError } from '../http/error-classes.js';
+import type { HookEvent } from '../pipeline/hooks.js';
 import type { WriteResult } from '../pipeline/writer.js';
 import type { BulkDocsResult, Doc, Seq } from '../protocol/types.js';
 import { isRecord } from '../util/guards.js';

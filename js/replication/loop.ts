@@ -1,12 +1,12 @@
 // The replication loop of one attempt: read, diff, fetch, write and checkpoint, one batch after the
 // other. The pipeline runs the first three steps ahead, so the loop usually only waits for writes.
-import type { UnconfirmedRevisions } from './known-revisions/unconfirmed-revisions.js';
-import type { TransferContext } from '../pipeline/context.js';
-import type { Advance } from '../pipeline/hooks.js';
 import { throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import { RestartRequiredError } from '../core/restarts.js';
+import { isRemote } from '../databases/remote-database.js';
 import type { Batch } from '../pipeline/batch.js';
+import type { TransferContext } from '../pipeline/context.js';
+import type { Advance } from '../pipeline/hooks.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import type { WaitingDocuments } from '../pipeline/waiting-documents.js';
 import { copyIfPlain, failedWrite, type WriteResult } from '../pipeline/writer.js';
@@ -19,6 +19,7 @@ import type { Attempt, Step } from './attempt.js';
 import type { Checkpointer } from './checkpoints/checkpointer.js';
 import type { Direction } from './direction.js';
 import type { ReplicationEvents } from './events.js';
+import type { UnconfirmedRevisions } from './known-revisions/unconfirmed-revisions.js';
 
 /** What start.ts has prepared. */
 export interface LoopParts {
@@ -213,15 +214,15 @@ export class Loop {
     throwIfAborted(signal);
     builtinLimits.recordBatchStart();
     this.#reportFailedDocument();
-    source.assertOpen();
-    target.assertOpen();
+    source.assertOpen?.();
+    target.assertOpen?.();
     if (isPush) pushProgress?.markActive();
     const diff = await batch.diff();
     throwIfAborted(signal);
     if (!diff.missing.isEmpty) {
       hooks.notify({ type: 'transferring' });
       // Whether an upload was purged can only be told from the number of purges before it.
-      target.prefetchInfo();
+      target.prefetchInfo?.();
     }
     await hooks.run((each) => each.afterDiff?.(batch.page.changes, diff));
     throwIfAborted(signal);
@@ -357,7 +358,7 @@ export class Loop {
     if (this.#hasReachedEnd || hasBuiltinLimits) return true;
     if (source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
-    return this.#hasBatchWritten && target.mayHavePurges;
+    return this.#hasBatchWritten && isRemote(target) && target.mayHavePurges;
   }
 
   async #advance(advance: Advance): Promise<void> {

@@ -1,14 +1,11 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, and what the server is known to have.
-import { KnownRevisions } from './known-revisions/known-revisions.js';
-import { ServerPair } from './server-pair.js';
-import { HookList, type Outcome } from '../pipeline/hooks.js';
-import { type Call, type CallDirection, type Extension, pushOf } from './extension.js';
 import { Log } from '../core/log.js';
 import { stallTimeoutOf } from '../core/options.js';
 import type { RestartReason } from '../core/restarts.js';
-import type { Database } from '../databases/database.js';
-import { isLocal, openDatabase, usableDatabaseOf } from '../databases/open.js';
+import { isLocal, type OpenDatabase, openDatabase, usableDatabaseOf } from '../databases/open.js';
+import { isRemote } from '../databases/remote-database.js';
+import { HookList, type Outcome } from '../pipeline/hooks.js';
 import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';
 import {
@@ -24,9 +21,12 @@ import { createDeferred, onAbort, whenSettled } from '../util/async.js';
 import { redactedUrl } from '../util/url.js';
 import type { Group } from './direction.js';
 import type { Replication } from './emitters.js';
+import { type Call, type CallDirection, type Extension, pushOf } from './extension.js';
 import { FeedDeferral } from './feed-deferral.js';
+import { KnownRevisions } from './known-revisions/known-revisions.js';
 import { PushProgress } from './push-progress.js';
 import { Replicator } from './replicator.js';
+import { ServerPair } from './server-pair.js';
 
 /** The adapter registries of the PouchDB modules for which the warning below has been logged. */
 const warnedModules = new WeakSet<object>();
@@ -76,9 +76,9 @@ function warnIfOpenedUnseen(pouch: PouchInstance, log: Log): void {
 class ReplicationGroup {
   readonly #params: StartParams;
   /** The source and target of the first direction, as they were opened. */
-  readonly #databases: [Database, Database];
+  readonly #databases: [OpenDatabase, OpenDatabase];
   /** The same two, on the routes that the next attempt takes. */
-  #usableDatabases: [Database, Database];
+  #usableDatabases: [OpenDatabase, OpenDatabase];
   readonly #log: Log;
   readonly #pair: ServerPair | undefined;
   readonly #known: KnownRevisions;
@@ -94,7 +94,7 @@ class ReplicationGroup {
   #restoreCountAtPush = Infinity;
   #stopWatchingConnectivity: (() => void) | undefined;
 
-  constructor(params: StartParams, databases: [Database, Database], log: Log) {
+  constructor(params: StartParams, databases: [OpenDatabase, OpenDatabase], log: Log) {
     const { directions } = params.call;
     const push = pushOf(params.call);
     this.#params = params;
@@ -134,12 +134,12 @@ class ReplicationGroup {
   }
 
   /** Returns the source and the target. If a route changes, the other direction restarts too. */
-  #chooseDatabases(direction: CallDirection): [Database, Database] {
+  #chooseDatabases(direction: CallDirection): [OpenDatabase, OpenDatabase] {
     const unusable = this.#usableDatabases.filter(({ whyUnusable }) => whyUnusable);
     if (unusable.length > 0) {
       const [first, second] = this.#usableDatabases;
       this.#usableDatabases = [usableDatabaseOf(first), usableDatabaseOf(second)];
-      const remote = this.#usableDatabases.find(({ isRemote }) => isRemote);
+      const remote = this.#usableDatabases.find(isRemote);
       if (remote) this.#pair?.changeRoute(remote);
       this.#restartOthers(direction, 'routeChanged');
     }
@@ -205,7 +205,7 @@ class ReplicationGroup {
 
   #onConnectivityChange({ isNewNetwork }: ConnectivityChange): void {
     if (isNewNetwork) {
-      for (const database of this.#databases) database.resetConnections();
+      for (const database of this.#databases) database.resetConnections?.();
     }
     for (const direction of this.#runningDirections)
       this.#replicators.get(direction)?.wakeUp(isNewNetwork);
@@ -228,7 +228,7 @@ class ReplicationGroup {
     this.#feedDeferral?.end();
     if (this.#runningDirections.size > 0) return;
     this.#stopWatchingConnectivity?.();
-    for (const database of this.#databases) database.close();
+    for (const database of this.#databases) database.close?.();
   }
 
   /** The direction that ends last waits for the local writes of both. */

@@ -1,6 +1,5 @@
 // Runs one direction of a replication: one attempt after the other, with a backoff after a failure,
 // until one completes, fails for good, or is cancelled.
-import type { HookList } from '../pipeline/hooks.js';
 import {
   DatabaseDeletedError,
   inspectError,
@@ -16,15 +15,16 @@ import { backoffOf, MIN_WORK_DELAY_MS } from '../http/backoff.js';
 import { isTimeout } from '../http/error-classes.js';
 import { MAX_RETRY_DELAY_MS, retryDelay } from '../http/retry.js';
 import { retryAfterOf } from '../http/retry-after.js';
+import type { HookList } from '../pipeline/hooks.js';
 import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.js';
 import { isLive } from '../pouchdb-internals/members.js';
 import { Notifier, resolveWithin, sleep, throwIfAborted } from '../util/async.js';
 import { canonicalUrl } from '../util/url.js';
 import { Attempt, type AttemptEnd } from './attempt.js';
 import { fallBackToBuiltin } from './builtin-fallback.js';
-import { RollbackError } from './known-revisions/restore-detector.js';
 import { Direction, type DirectionOptions } from './direction.js';
 import { ReplicationEvents } from './events.js';
+import { RollbackError } from './known-revisions/restore-detector.js';
 import { Loop } from './loop.js';
 import { Startup } from './start.js';
 
@@ -263,7 +263,7 @@ export class Replicator {
     let error = mayBeLocal ? await local.recoverFrom(thrown) : thrown;
     if (isKnownToBeDeleted(source.pouch) || isKnownToBeDeleted(target.pouch))
       error = new DatabaseDeletedError();
-    for (const database of [source, target]) await database.explainError(error);
+    for (const database of [source, target]) await database.explainError?.(error);
     return error;
   }
 

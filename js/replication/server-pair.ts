@@ -1,8 +1,8 @@
 // A local database and a server, which is what most replications connect.
-import type { Database } from '../databases/database.js';
-import { isLocal, serverOf } from '../databases/open.js';
-import { cacheServer } from '../databases/pouch/known-servers.js';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
+import { cacheServer } from '../databases/local/known-servers.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
+import { isLocal, type OpenDatabase, type OpenServer, serverOf } from '../databases/open.js';
+import { isRemote } from '../databases/remote-database.js';
 
 export interface ServerId {
   id: string;
@@ -11,27 +11,27 @@ export interface ServerId {
 }
 
 export class ServerPair {
-  readonly local: PouchDatabase;
-  #remote: Database;
+  readonly local: LocalDatabase;
+  #remote: OpenServer;
   #serverId: Promise<ServerId> | undefined;
 
-  constructor(local: PouchDatabase, remote: Database) {
+  constructor(local: LocalDatabase, remote: OpenServer) {
     this.local = local;
     this.#remote = remote;
   }
 
   /** Returns `undefined` unless exactly one of the two databases is remote. */
-  static between(first: Database, second: Database): ServerPair | undefined {
+  static between(first: OpenDatabase, second: OpenDatabase): ServerPair | undefined {
     const [local, remote] = first.isRemote ? [second, first] : [first, second];
-    return isLocal(local) && remote.isRemote ? new ServerPair(local, remote) : undefined;
+    return isLocal(local) && isRemote(remote) ? new ServerPair(local, remote) : undefined;
   }
 
   /** The server, on the route that the next attempt takes. */
-  get remote(): Database {
+  get remote(): OpenServer {
     return this.#remote;
   }
 
-  changeRoute(remote: Database): void {
+  changeRoute(remote: OpenServer): void {
     this.#remote = remote;
   }
 

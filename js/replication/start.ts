@@ -6,26 +6,24 @@
 // wrong, that pipeline is discarded. An attempt that an extension makes wait does not guess.
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
-import type { UnconfirmedRevisions } from './known-revisions/unconfirmed-revisions.js';
-import type { TransferContext } from '../pipeline/context.js';
-import { transferAhead } from '../pipeline/transfer.js';
-import type { StartWait } from '../pipeline/hooks.js';
 import { hasStatus, isLockout } from '../core/errors.js';
 import { RestartRequiredError } from '../core/restarts.js';
-import type { Interruption } from '../databases/common/changes-reader.js';
-import { FeedLogin } from '../databases/common/feed-login.js';
+import { FeedLogin, type Interruption } from '../databases/common/changes-reader.js';
 import type { Server } from '../databases/couch/server/server.js';
+import { type CachedServer, loadCachedServer } from '../databases/local/known-servers.js';
+import type { LocalDatabase } from '../databases/local/local-database.js';
 import { serverOf } from '../databases/open.js';
-import { type CachedServer, loadCachedServer } from '../databases/pouch/known-servers.js';
-import type { PouchDatabase } from '../databases/pouch/pouch-database.js';
-import { scopeOf, UNFILTERED_SCOPE } from '../protocol/scope.js';
+import type { TransferContext } from '../pipeline/context.js';
+import type { StartWait } from '../pipeline/hooks.js';
 import { Pipeline } from '../pipeline/pipeline.js';
+import { transferAhead } from '../pipeline/transfer.js';
 import { startTimeout } from '../platform/timers.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
+import { scopeOf, UNFILTERED_SCOPE } from '../protocol/scope.js';
 import { formatSeq } from '../protocol/sequences.js';
-import type { Seq, Change } from '../protocol/types.js';
+import type { Change, Seq } from '../protocol/types.js';
 import { awaitLater, createChildController, resolveWithin, throwIfAborted } from '../util/async.js';
 import type { Attempt } from './attempt.js';
 import {
@@ -36,6 +34,7 @@ import {
 import type { FeedGuard } from './checkpoints/feed-guard.js';
 import type { Direction } from './direction.js';
 import type { ReplicationEvents } from './events.js';
+import type { UnconfirmedRevisions } from './known-revisions/unconfirmed-revisions.js';
 import type { LoopParts } from './loop.js';
 
 /** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
@@ -241,7 +240,7 @@ export class Startup {
     const { source } = this.#context;
     throwIfAborted(this.#attempt.signal);
     this.#speculative = this.#startPipeline(guess);
-    if (guess.knownServer?.isCouch) source.prepareReads();
+    if (guess.knownServer?.isCouch) source.prepareReads?.();
   }
 
   /** Returns the speculative pipeline if the checkpoints agree with its guess. */
@@ -301,7 +300,7 @@ export class Startup {
       if (!usesPassword) continue;
       const start = database === source ? await this.#guessLoginFeed(guessing) : undefined;
       throwIfAborted(signal);
-      await (start ? this.#logInWithFeed(server, start) : database.ensureExists());
+      await (start ? this.#logInWithFeed(server, start) : database.ensureExists?.());
     }
   }
 
@@ -349,7 +348,7 @@ export class Startup {
 
   async #ensureDatabasesExist(): Promise<void> {
     const { source, target } = this.#context;
-    await Promise.all([source.ensureExists(), target.ensureExists()]);
+    await Promise.all([source.ensureExists?.(), target.ensureExists?.()]);
   }
 
   /** Computes the replication ID from the databases' current IDs, and stores that of the server. */
@@ -528,7 +527,7 @@ export class Startup {
 
 /** Returns `undefined` if there is no checkpoint, or if it cannot be read. */
 async function readLocalCheckpoint(
-  local: PouchDatabase,
+  local: LocalDatabase,
   replicationId: string,
 ): Promise<CheckpointDoc | undefined> {
   await waitForFinalCheckpoint(replicationId);

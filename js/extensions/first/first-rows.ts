@@ -1,5 +1,9 @@
 // Asks a server's feed for the documents that the `first` option selects.
 import { badShapeError } from '../../core/errors.js';
+import { maxReadTargetOf } from '../../databases/common/read-sizer.js';
+import type { TransferSettings } from '../../databases/common/transfer.js';
+import { feedContextOf } from '../../databases/couch/feed/change-buffer.js';
+import type { JsonRequest, Server } from '../../databases/couch/server/server.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../../http/types.js';
 import {
   buildChangesPath,
@@ -13,10 +17,6 @@ import { toChange } from '../../protocol/revisions.js';
 import type { Change } from '../../protocol/types.js';
 import type { First } from '../../public-types.js';
 import { isArrayOf } from '../../util/guards.js';
-import { maxReadTargetOf } from '../../databases/common/read-sizer.js';
-import type { TransferSettings } from '../../databases/common/transfer.js';
-import type { JsonRequest, Server } from '../../databases/couch/server/server.js';
-import { feedContextOf } from '../../databases/couch/feed/row-receiver.js';
 
 /** The `limit` if the option sets none. Further matches arrive with the other documents. */
 const MAX_ROWS = 1_000_000;

@@ -1,16 +1,16 @@
 // Compares all leaves of a source with a target, regardless of checkpoints. `verify()` uses this,
 // and so does the sync status, for changes that the upload records do not cover. The results are
 // stored in the upload records.
-import type { TransferContext } from '../../pipeline/context.js';
-import { HookList, type Hooks } from '../../pipeline/hooks.js';
-import { unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { isDenial, throwIfSet } from '../../core/errors.js';
 import { StatsCollector } from '../../core/stats.js';
 import { isPlainRemote } from '../../databases/open.js';
 import type { Batch } from '../../pipeline/batch.js';
+import type { TransferContext } from '../../pipeline/context.js';
+import { HookList, type Hooks } from '../../pipeline/hooks.js';
 import { Pipeline } from '../../pipeline/pipeline.js';
 import { createStages, type Stages } from '../../pipeline/stages.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
+import { unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { revisionOf } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { Change, RevisionRef, Seq } from '../../protocol/types.js';

@@ -1,20 +1,20 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
-import type { WriteResult } from '../../pipeline/writer.js';
 import { isDenial } from '../../core/errors.js';
-import { confirmLoss } from '../../databases/checks/lost-revisions.js';
+import { confirmLoss } from '../../databases/server-checks.js';
+import type { WriteResult } from '../../pipeline/writer.js';
 import type { FeedOptions } from '../../protocol/changes.js';
 import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { leavesOfAll, revisionOf } from '../../protocol/revisions.js';
+import { scopeOf } from '../../protocol/scope.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { BulkDocsResult, Change, RevisionRef, Seq } from '../../protocol/types.js';
 import { flatMap } from '../../util/lists.js';
 import type { RecordUpdate } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
 import type { RemoteState } from './remote-state.js';
-import { scopeOf } from '../../protocol/scope.js';
 
 /** With more chunks of hashes than this, asking the server is cheaper than reading them. */
 const MAX_CHUNKS_PER_EDIT = 1;

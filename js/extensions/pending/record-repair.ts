@@ -1,18 +1,18 @@
 // Makes documents stop being pending if the server has them, although the upload records do not say
 // so. The records may have been discarded, or written from the response of a stale replica. A push
 // does not notice that, because its checkpoint is past those changes. Nothing is uploaded here.
-import { unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { startTimeout, type Timer } from '../../platform/timers.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
+import { unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { toDocLeaves } from '../../protocol/revisions.js';
+import { scopeOf } from '../../protocol/scope.js';
 import type { Options } from '../../public-types.js';
 import { onAbort } from '../../util/async.js';
 import { compareLeaves } from './leaf-comparison.js';
 import { selectUnsaved } from './never-pending.js';
 import { missingIn, watermarkOf } from './records.js';
 import type { RemoteState } from './remote-state.js';
-import { scopeOf } from '../../protocol/scope.js';
 
 /** The delays after a repair that has left documents pending. Denied ones always stay so. */
 const BACKOFF = { initialMs: 10_000, maxMs: 600_000 };

@@ -1,12 +1,12 @@
 // An in-memory view of the upload records for one scope, used to check whether a local leaf is on
 // the server.
-import { hashRevision } from '../../protocol/revisions.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
+import { hashRevision } from '../../protocol/revisions.js';
+import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { RevisionRef, Seq } from '../../protocol/types.js';
 import type { UploadRecordStore } from './record-store.js';
 import { createEmptyState, missingIn, nextChunkNumber, watermarkOf } from './records.js';
-import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
 
 export class UploadRecordView {
   readonly #recordStore: UploadRecordStore | undefined;

@@ -3,7 +3,8 @@
 // An operation assigns new values to the fields of a state, and never changes a value in place. A
 // shallow copy is therefore enough to keep the previous state.
 import { RevisionSet } from '../../protocol/revision-set.js';
-import { revisionKey, hashRevision } from '../../protocol/revisions.js';
+import { hashRevision, revisionKey } from '../../protocol/revisions.js';
+import { isDocIdsScope, UNFILTERED_SCOPE } from '../../protocol/scope.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import {
   getNumber,
@@ -13,7 +14,6 @@ import {
   isRecord,
   isString,
 } from '../../util/guards.js';
-import { isDocIdsScope, UNFILTERED_SCOPE } from '../../protocol/scope.js';
 
 /**
  * The number of hashes to keep after the watermark has advanced past their revisions. Pulling a

@@ -1,21 +1,20 @@
 // Keeps the upload records of one call true to its server. Both directions of a `sync` share it.
-import type { Start } from '../../pipeline/hooks.js';
-import type { ServerPair } from '../../replication/server-pair.js';
 import { hasStatus } from '../../core/errors.js';
-import { findLoss, type LossOptions } from '../../databases/checks/lost-revisions.js';
-import { hasWriteQuorum } from '../../databases/checks/write-quorum.js';
-import type { Database } from '../../databases/database.js';
-import { loadCachedServer } from '../../databases/pouch/known-servers.js';
+import { loadCachedServer } from '../../databases/local/known-servers.js';
+import type { LocalDatabase } from '../../databases/local/local-database.js';
+import type { OpenServer } from '../../databases/open.js';
 import { createFilteredQuery } from '../../databases/pouch/page-query.js';
-import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
+import { findLoss, hasWriteQuorum, type LossOptions } from '../../databases/server-checks.js';
 import { mayBeOutage } from '../../http/error-classes.js';
+import type { Start } from '../../pipeline/hooks.js';
 import type { DatabaseArgument, ReplicateOptions } from '../../pouchdb-internals/members.js';
 import { leavesOf } from '../../protocol/revisions.js';
+import { scopeOf } from '../../protocol/scope.js';
 import type { RevisionRef } from '../../protocol/types.js';
+import type { ServerPair } from '../../replication/server-pair.js';
 import { canonicalUrl } from '../../util/url.js';
 import { UploadRecordStore } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
-import { scopeOf } from '../../protocol/scope.js';
 
 /** The number of changes that a restore check looks up. It equals PouchDB's default batch size. */
 const RESTORE_SAMPLE_ROWS = 100;
@@ -31,7 +30,7 @@ const SAMPLE_RANGE_GROWTH = 4;
  * to it. Returns `undefined` if no ID is cached. Sends no request.
  */
 export async function findRecordStore(
-  local: PouchDatabase,
+  local: LocalDatabase,
   remote: DatabaseArgument,
 ): Promise<UploadRecordStore | undefined> {
   const server = await loadCachedServer(local, remote);
@@ -58,11 +57,11 @@ export class RemoteState {
     this.#onRestore = onRestore;
   }
 
-  get local(): PouchDatabase {
+  get local(): LocalDatabase {
     return this.#pair.local;
   }
 
-  get remote(): Database {
+  get remote(): OpenServer {
     return this.#pair.remote;
   }
 

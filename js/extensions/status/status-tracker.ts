@@ -1,19 +1,19 @@
 // Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`.
 // Pending uploads are only counted while the app observes it, and it is only saved if the app has
 // ever done so. A value that is not kept up to date is `null`.
-import { ProgressMeter } from './progress-meter.js';
-import type { Outcome } from '../../pipeline/hooks.js';
-import { type Call, type CallDirection, pushOf } from '../../replication/extension.js';
 import { hasErrorClass } from '../../http/error-classes.js';
 import type { Liveness } from '../../http/liveness.js';
-import type { RemoteState } from '../pending/remote-state.js';
-import { scopeOf } from '../../protocol/scope.js';
+import type { Outcome } from '../../pipeline/hooks.js';
 import { globals } from '../../platform/environment.js';
 import { type EventEmitter, isLive } from '../../pouchdb-internals/members.js';
+import { scopeOf } from '../../protocol/scope.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import type { Status } from '../../public-types.js';
+import { type Call, type CallDirection, pushOf } from '../../replication/extension.js';
 import { hash } from '../../util/hash.js';
 import { canonicalUrl } from '../../util/url.js';
+import type { RemoteState } from '../pending/remote-state.js';
+import { ProgressMeter } from './progress-meter.js';
 import { loadStatus, type SavedStatus, saveStatus } from './saved-status.js';
 import { combineEstimates, type Progress, UNKNOWN_PROGRESS } from './status-progress.js';
 import type { StatusStore } from './status-store.js';

@@ -1,15 +1,15 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
-import type { StartedPush } from '../pending/remote-state.js';
 import { serverOf } from '../../databases/open.js';
-import { type PendingScan, scanPending } from '../pending/find-pending.js';
-import { onRecordsChange } from '../pending/record-events.js';
-import { RecordRepair, type RecordRepairOptions } from '../pending/record-repair.js';
 import { startInterval } from '../../platform/timers.js';
 import { isLive } from '../../pouchdb-internals/members.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import { createAbortController, sleep } from '../../util/async.js';
+import { type PendingScan, scanPending } from '../pending/find-pending.js';
+import { onRecordsChange } from '../pending/record-events.js';
+import { RecordRepair, type RecordRepairOptions } from '../pending/record-repair.js';
+import type { StartedPush } from '../pending/remote-state.js';
 import { watchLocalChanges } from './local-changes.js';
 import { PendingCount } from './pending-count.js';
 

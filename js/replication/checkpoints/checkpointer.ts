@@ -1,16 +1,12 @@
 // Writes the position of one attempt to both databases, in the background. The position at which a
 // replication resumes may lag behind the documents, but is never ahead of them. Each write also
 // checks that the database was not restored.
-import type {
-  Confirmation,
-  UnconfirmedRevisions,
-} from '../known-revisions/unconfirmed-revisions.js';
 import { inspectError } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import { RestartRequiredError } from '../../core/restarts.js';
-import type { Database } from '../../databases/database.js';
+import type { CheckpointDatabase } from '../../databases/checkpoint-database.js';
+import type { LocalDatabase } from '../../databases/local/local-database.js';
 import { isLocal, isPlainRemote } from '../../databases/open.js';
-import type { PouchDatabase } from '../../databases/pouch/pouch-database.js';
 import { isThrottled } from '../../http/error-classes.js';
 import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
@@ -31,6 +27,10 @@ import {
   throwIfAborted,
   withGracePeriod,
 } from '../../util/async.js';
+import type {
+  Confirmation,
+  UnconfirmedRevisions,
+} from '../known-revisions/unconfirmed-revisions.js';
 import { CheckpointStore } from './checkpoint-store.js';
 import type { FeedGuard } from './feed-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
@@ -64,8 +64,8 @@ export async function waitForFinalCheckpoint(replicationId: string): Promise<voi
 }
 
 export interface CheckpointerOptions {
-  source: Database;
-  target: Database;
+  source: CheckpointDatabase;
+  target: CheckpointDatabase;
   replicationId: string;
   /** PouchDB's `checkpoint` option. */
   mode: ReplicateOptions['checkpoint'];
@@ -110,7 +110,7 @@ export class Checkpointer {
   readonly #sourceStore: CheckpointStore | undefined;
   readonly #targetStore: CheckpointStore | undefined;
   /** The database that other tabs may use too. `undefined` between two servers. */
-  readonly #local: PouchDatabase | undefined;
+  readonly #local: LocalDatabase | undefined;
   /** Keeps a late response from having any effect, because another attempt may have started. */
   readonly #abandon = new AbortController();
   #isSourceReadOnly = false;
@@ -137,7 +137,7 @@ export class Checkpointer {
   constructor(options: CheckpointerOptions) {
     const { source, target, replicationId, mode, signal } = options;
     const abandoned = this.#abandon.signal;
-    const createStore = (database: Database) =>
+    const createStore = (database: CheckpointDatabase) =>
       new CheckpointStore({
         database,
         replicationId,
@@ -346,7 +346,7 @@ export class Checkpointer {
     if (!sourceDoc) {
       // Either the source has lost its document, or it is read-only. A write shows which, but only
       // once PouchDB has recreated a database that was deleted.
-      await this.#options.source.ensureExists();
+      await this.#options.source.ensureExists?.();
       await this.#writeSource({ last_seq: 0 });
     }
     if (!this.#writableSourceStore) return targetDoc.last_seq;

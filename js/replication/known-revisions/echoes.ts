@@ -2,25 +2,26 @@
 //
 // The server may have lost any of them since the pull. So each one is looked up before the local
 // checkpoint passes it. If one is lost, the push restarts, and compares everything in order.
-import type { PullHints } from '../../pipeline/diff-shortcuts.js';
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../core/options.js';
 import { RestartRequiredError } from '../../core/restarts.js';
-import { findUnlisted } from '../../databases/checks/listed-revisions.js';
+import { serverOf } from '../../databases/open.js';
+import type { RemoteDatabase } from '../../databases/remote-database.js';
 import {
   confirmLoss,
   findMissing,
+  findUnlisted,
   MAX_CONFIRMING_READS,
-} from '../../databases/checks/lost-revisions.js';
-import { serverOf } from '../../databases/open.js';
-import { type PulledRevisions, MAX_PULLED_REVISIONS, type Pull } from './pulled-revisions.js';
+} from '../../databases/server-checks.js';
 import { batchSizeOf } from '../../pipeline/batch-limits.js';
 import type { TransferContext } from '../../pipeline/context.js';
+import type { PullHints } from '../../pipeline/diff-shortcuts.js';
 import { type DiffFunction, unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { toDocLeaves } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { DocLeaves, RevisionRef, Seq } from '../../protocol/types.js';
 import { awaitLater } from '../../util/async.js';
+import { MAX_PULLED_REVISIONS, type Pull, type PulledRevisions } from './pulled-revisions.js';
 import { RollbackError } from './restore-detector.js';
 
 /** Postponing fewer revisions from before the push saves less than checking their pull costs. */
@@ -36,7 +37,7 @@ const MIN_LISTED_IN_BACKLOG = 1_000;
 const DIFF_SIZE = 1_000;
 
 export interface EchoesOptions {
-  context: TransferContext;
+  context: TransferContext & { target: RemoteDatabase };
   diff: DiffFunction;
   pulled: PulledRevisions;
   /** Ends retries, and a lookup that needs more than one request. */

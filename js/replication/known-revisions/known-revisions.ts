@@ -5,9 +5,10 @@
 // - Each attempt collects what its next checkpoint has to confirm (unconfirmed-revisions.ts).
 import { builtinReadSize } from '../../core/options.js';
 import type { Database } from '../../databases/database.js';
+import { isRemote } from '../../databases/remote-database.js';
 import type { TransferContext } from '../../pipeline/context.js';
 import type { HookList, Hooks } from '../../pipeline/hooks.js';
-import { findSharedEntry, isEarlier, type CheckpointDoc } from '../../protocol/checkpoint.js';
+import { type CheckpointDoc, findSharedEntry, isEarlier } from '../../protocol/checkpoint.js';
 import { type DiffFunction, otherLeavesOfConflicts } from '../../protocol/diff-result.js';
 import { revisionOf } from '../../protocol/revisions.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../../protocol/scope.js';
@@ -81,7 +82,9 @@ export class KnownRevisions {
       new RestoreDetector(target, builtinReadSize(options.batch_size));
     this.#detectors.set(target, detector);
     const echoes =
-      pulled && target.isRemote ? new Echoes({ context, diff, pulled, signal }) : undefined;
+      pulled && isRemote(target)
+        ? new Echoes({ context: { ...context, target }, diff, pulled, signal })
+        : undefined;
     return new UnconfirmedRevisions({ context, detector, echoes, signal });
   }
 

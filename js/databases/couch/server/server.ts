@@ -1,11 +1,12 @@
 // The connection to one database on a server, and what is known about both. The feed, downloads and
 // uploads of couch-database.ts send their requests through it.
-import { hasStatus } from '../../../core/errors.js';
+import { hasStatus, hideMisparsedUrl, messageOf } from '../../../core/errors.js';
 import { RestartRequiredError } from '../../../core/restarts.js';
 import type { StatsCollector } from '../../../core/stats.js';
 import { hasTrapped } from '../../../engine/trap-guard.js';
 import { parseJsonResponse, readText } from '../../../http/body.js';
 import { HttpClient } from '../../../http/client.js';
+import { markAsNetworkError } from '../../../http/error-classes.js';
 import { Liveness } from '../../../http/liveness.js';
 import { usesBasicAuth } from '../../../http/lockout-guard.js';
 import { expectParallelRequests } from '../../../http/node-agent.js';
@@ -18,18 +19,25 @@ import {
   type RequestBody,
   type RequestSettings,
 } from '../../../http/types.js';
+import { diagnoseWithCredentials } from '../../../http/why-unreachable.js';
 import { isNodeBuild, preconnect } from '../../../platform/environment.js';
+import { CORE_METHODS } from '../../../pouchdb-internals/builtin-code.js';
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
+import { isBuiltinHttpMethod, isWrapped } from '../../../pouchdb-internals/wrappers.js';
 import type { DatabaseInfo } from '../../../protocol/types.js';
 import type { Options } from '../../../public-types.js';
-import { createDefaultFetch, createPrivateAdapter } from '../../common/private-adapter.js';
+import { isRecord } from '../../../util/guards.js';
+import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../../util/url.js';
+import { BaseRemoteDatabase } from '../../common/base-database.js';
+import {
+  adapterHeadersOf,
+  createDefaultFetch,
+  createPrivateAdapter,
+} from '../../common/private-adapter.js';
 import { maxBufferBytesOf } from '../../common/read-sizer.js';
-import { Database } from '../../database.js';
 import { PartialDownloads } from '../attachments/partial-downloads.js';
 import { SharedDownloads } from '../attachments/shared-downloads.js';
-import { findBypassedCode } from './bypassed-code.js';
 import { type Capabilities, capabilitiesOf } from './capabilities.js';
-import { explainError } from './explain-error.js';
 import { Identity } from './identity.js';
 import { InfoCache } from './info-cache.js';
 import { type Connection, MetadataRequests } from './metadata-requests.js';
@@ -50,14 +58,13 @@ export interface JsonRequest extends Pick<
   body?: RequestBody;
 }
 
-export abstract class Server extends Database {
-  readonly isRemote = true;
+export abstract class Server extends BaseRemoteDatabase {
   /** An instance like the app's, whose requests pass through the plugin's client. */
   readonly adapter: PouchInstance;
   /** The URL of the database, with a trailing slash and without credentials. */
   readonly baseUrl: string;
   readonly capabilities: Capabilities;
-  override readonly liveness: Liveness;
+  readonly liveness: Liveness;
   readonly metadata: MetadataRequests;
   readonly infoCache: InfoCache;
   readonly identity: Identity;
@@ -118,22 +125,24 @@ export abstract class Server extends Database {
 
   // The connection
 
+  abstract prepareReads(): void;
+
   /** Whether requests are known to have a password, from PouchDB or from the app's `fetch`. */
   get usesPassword(): boolean {
     return usesBasicAuth(this.#options.endpoint.headers) || this.client.login.hasSentPassword;
   }
 
-  override get roundTripMs(): number {
+  get roundTripMs(): number {
     return this.transport.roundTripMs ?? 0;
   }
 
-  override get whyUnusable(): string | undefined {
+  get whyUnusable(): string | undefined {
     this.#whyUnusable ??= hasTrapped() ? 'the engine trapped' : findBypassedCode(this.pouch);
     return this.#whyUnusable;
   }
 
-  /** Call this before each request too. */
-  override assertUsable(): void {
+  /** Call this before each request, and before a prefetched result is used. */
+  assertUsable(): void {
     const reason = this.whyUnusable;
     if (reason) throw new RestartRequiredError('routeUnusable', reason);
   }
@@ -148,14 +157,14 @@ export abstract class Server extends Database {
     if (!this.transport.usesAppFetch) expectParallelRequests(this.baseUrl);
   }
 
-  override resetConnections(): void {
+  resetConnections(): void {
     this.client.resetConnections();
     this.infoCache.forget();
     this.identity.forget();
   }
 
   /** A checkpoint that is being written gets a few more seconds. */
-  override close(): void {
+  close(): void {
     this.client.close();
     this.partialDownloads.close();
     this.sharedDownloads.close();
@@ -187,8 +196,30 @@ export abstract class Server extends Database {
     }
   }
 
-  override explainError(error: unknown): Promise<void> {
-    return explainError(error, this.#options, this.transport, this.client.signal);
+  /**
+   * Removes parts of a password that PouchDB has misparsed, and in a browser adds the setting that
+   * blocks the request.
+   */
+  async explainError(error: unknown): Promise<void> {
+    if (!isRecord(error)) return;
+    const { usesGlobalFetch, hasResponded, isUnreachable } = this.transport;
+    const { pouch, origin, endpoint } = this.#options;
+    // Neither an error of the app's `fetch` nor that of a broken body says what it is.
+    if (isUnreachable) markAsNetworkError(error);
+    const url = redactedUrl(pouch);
+    const mayBeMisparsed = url !== canonicalUrl(pouch) && !hasResponded;
+    if ((hasMalformedCredentials(origin.options.name ?? '') || mayBeMisparsed) && error.url) {
+      hideMisparsedUrl(error, url);
+      return;
+    }
+    // If the server has responded before, the CORS settings are correct.
+    if (error.code !== 'fast_sync_network' || hasResponded || !usesGlobalFetch) return;
+    const headers = adapterHeadersOf(endpoint);
+    const reason = await diagnoseWithCredentials(endpoint.baseUrl, headers, this.client.signal);
+    // Apps recognize an outage by the platform's message. Only a wrong setting needs more words.
+    if (!reason || reason.code === 'fast_sync_network') return;
+    const message = `${messageOf(error.cause)}. ${reason.message}`;
+    Object.assign(error, { code: reason.code, message, reason: message });
   }
 
   // Information
@@ -197,7 +228,7 @@ export abstract class Server extends Database {
     return this.identity.id();
   }
 
-  override isCouchDB(): Promise<boolean> {
+  isCouchDB(): Promise<boolean> {
     return this.identity.isCouchDB();
   }
 
@@ -209,15 +240,15 @@ export abstract class Server extends Database {
     return this.infoCache.readOptional();
   }
 
-  override prefetchInfo(): void {
+  prefetchInfo(): void {
     this.infoCache.prefetch();
   }
 
-  override forgetInfo(): void {
+  forgetInfo(): void {
     this.infoCache.forget();
   }
 
-  override ensureExists(): Promise<void> {
+  ensureExists(): Promise<void> {
     return this.infoCache.ensureExists();
   }
 
@@ -229,4 +260,20 @@ export abstract class Server extends Database {
     this.#options.origin.setup.complete();
     if (url.startsWith(`${this.baseUrl}_bulk_get`)) this.capabilities.recordBulkGet();
   }
+}
+
+/**
+ * Returns why the plugin's own requests would bypass code of the app, if they would. The database is
+ * then reached through PouchDB's methods instead.
+ */
+export function findBypassedCode(pouch: PouchInstance): string | undefined {
+  // The requests stand in for all of these methods.
+  const replaced = CORE_METHODS.find((name) => !isBuiltinHttpMethod(pouch, name));
+  if (replaced) return `the method ${replaced} was replaced`;
+  // The plugin's GETs pass through the wrappers of `bulkGet`, and PouchDB's through those of `get`.
+  if (isWrapped(pouch, 'get') && !isWrapped(pouch, 'bulkGet'))
+    return 'get is wrapped, and bulkGet is not';
+  if (capabilitiesOf(pouch).isDisabled('ownFeed'))
+    return 'a wrapper changes the options of the feed';
+  return undefined;
 }

@@ -11,12 +11,12 @@ import { retryAfterOf } from '../../../http/retry-after.js';
 import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
 import type { BulkDocsResult, Doc, WholeDocument } from '../../../protocol/types.js';
 import type {
+  SendUpload,
   TransferSettings,
   WriteFunction,
   WriteRequest,
-  SendUpload,
+  WriteTally,
 } from '../../common/transfer.js';
-import type { WriteTally } from '../../common/write-tally.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server } from '../server/server.js';
