@@ -3,7 +3,7 @@
 // Usage: npm test [-- SUITE_OR_GROUP_OR_FILE...]
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { basename, join, resolve } from 'node:path';
+import { basename, join, relative, resolve } from 'node:path';
 import pMap from 'p-map';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
@@ -12,7 +12,7 @@ import {
   installCouchDB,
   startCouchDB,
 } from '../tools/servers/couchdb.mjs';
-import { writeFileIfChanged } from './lib/files.mjs';
+import { listFiles, writeFileIfChanged } from './lib/files.mjs';
 import { CliError, printBold, root, runScript } from './lib/run.mjs';
 import { ensureRust } from './lib/setup.mjs';
 import { shareProcesses } from './lib/test-processes.mjs';
@@ -35,13 +35,8 @@ const JS_CONCURRENCY = Math.min(availableParallelism(), MAX_CONCURRENCY);
 
 const PRELOAD_URL = new URL('../tests/support/preload.mjs', import.meta.url);
 
-const JS_FILES = listTests(
-  'js/faults',
-  'js/load',
-  'js/parity',
-  'js/replication',
-  'js/support',
-  'js/unit',
+const JS_FILES = listFiles([join(root, 'tests', 'js')], '.test.mjs').map((file) =>
+  relative(root, file),
 );
 
 const CHROMIUM_FILES = listTests('browser', 'browser/chromium');
