@@ -12,7 +12,7 @@ const SHARED_PROCESS_COUNT = 4;
 const ENTRY_DIR = join('target', 'test-processes');
 
 /** Unit tests need a loader for TypeScript, and may replace globals. */
-const UNIT_TEST_DIR = join('tests', 'js', 'unit');
+const UNIT_TEST_DIR = join('tests', 'js', 'mechanisms', 'modules');
 
 const VIRTUAL_TIME_IMPORT_PATTERN = /^import .*\/virtual-time\.mjs';$/m;
 

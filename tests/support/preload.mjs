@@ -2,7 +2,7 @@
 
 import { fileURLToPath } from 'node:url';
 
-const UNIT_TEST_DIR = fileURLToPath(new URL('../js/unit/', import.meta.url));
+const UNIT_TEST_DIR = fileURLToPath(new URL('../js/mechanisms/modules/', import.meta.url));
 
 const [, mainFile = ''] = process.argv;
 

@@ -72,7 +72,7 @@ test('each file runs once, and those with real time or their own globals run alo
   const sharingFiles = processes.filter((file) => !files.includes(file)).flatMap(listImports);
   assert.deepEqual([...separateFiles, ...sharingFiles].sort(), files.toSorted());
   assert.ok(sharingFiles.length > separateFiles.length);
-  for (const name of ['faults/wasm-trap', 'unit/catch-up-lock']) {
+  for (const name of ['mechanisms/wasm-trap', 'mechanisms/modules/catch-up-lock']) {
     assert.ok(separateFiles.includes(join('tests', 'js', `${name}.test.mjs`)), name);
   }
 });

@@ -1,0 +1,44 @@
+// Tests the counts from which the status decides that only files are left.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ProgressMeter } from '../../../../js/core/progress.js';
+import { RevisionSet } from '../../../../js/protocol/revision-set.js';
+
+const row = (id, ...revs) => ({ id, leaves: revs.map((rev) => ({ id, rev })) });
+
+test('a document that the option `first` writes before its diff counts once', () => {
+  const progress = new ProgressMeter();
+  const rows = [row('recent', '1-a'), row('note', '1-a')];
+  progress.startBatch(rows, 0);
+
+  progress.recordWritten([{ id: 'recent', rev: '1-a' }]);
+  progress.recordDiff(rows, new RevisionSet([{ id: 'note', rev: '1-a' }]), []);
+
+  assert.equal(progress.estimate().otherChanges, 1);
+});
+
+test('a document of a later batch does not count for the current one', () => {
+  const progress = new ProgressMeter();
+  progress.startBatch([row('note', '1-a')], 1);
+
+  progress.recordWritten([{ id: 'recent', rev: '1-a' }]);
+
+  assert.equal(progress.processedChanges, 0);
+});
+
+test('a held document that reads its file again does not hide a waiting note', () => {
+  const progress = new ProgressMeter();
+  const ids = ['album', 'note'];
+  progress.startBatch([row('album', '1-a'), row('note', '1-a')], 0);
+  progress.finishBatch(ids, new Set(ids), new Set(['album']));
+
+  progress.expectFiles({
+    revision: { id: 'album', rev: '1-a' },
+    history: ['1-a'],
+    files: [{ digest: 'md5-photo', bytes: 500_000 }],
+    isLarge: true,
+  });
+
+  assert.equal(progress.estimate().otherChanges, 1);
+});
