@@ -33,6 +33,12 @@ const BROWSER_CONCURRENCY = CONCURRENCY / 2;
 /** The same limit for the `js` suite. Tests in virtual time never wait, so each needs a core. */
 const JS_CONCURRENCY = Math.min(availableParallelism(), MAX_CONCURRENCY);
 
+/**
+ * The time limit of a test in the extended suites, which may install packages or run thousands of
+ * cases. It is below the watchdog's limit. tests/support/time-limit.mjs has that of other tests.
+ */
+const EXTENDED_TEST_TIMEOUT_MS = 480_000;
+
 const PRELOAD_URL = new URL('../tests/support/preload.mjs', import.meta.url);
 
 const JS_FILES = listFiles([join(root, 'tests', 'js')], '.test.mjs').map((file) =>
@@ -206,7 +212,8 @@ async function runSuite(suite, signal) {
   try {
     const command = isTestFile(suite) ? nodeTest([suite]) : await SUITES[suite]();
     signal.throwIfAborted();
-    const { hasPassed, output, report } = await runAndReport(command, signal);
+    const env = { ...getTimeLimitEnv(suite), ...command.env };
+    const { hasPassed, output, report } = await runAndReport({ ...command, env }, signal);
     writeFileIfChanged(join(LOG_DIR, `${basename(suite)}.log`), output);
     if (!hasPassed) return { status: 'FAILED', details: (report?.details ?? output).trim() };
     const seconds = Math.round(process.uptime() - startSeconds);
@@ -218,6 +225,16 @@ async function runSuite(suite, signal) {
     if (!isUnavailable) throw error;
     return { status: process.env.CI ? 'FAILED' : 'SKIPPED', details: error.message };
   }
+}
+
+/**
+ * @param {string} suite A single file gets the longer limit, unless the `js` suite has it.
+ * @returns {Record<string, string>}
+ */
+function getTimeLimitEnv(suite) {
+  const isJsFile = isQuick(suite) && JS_FILES.includes(relative(root, resolve(root, suite)));
+  if (DEFAULT_SUITES.includes(suite) || isJsFile) return {};
+  return { TEST_TIMEOUT_MS: process.env.TEST_TIMEOUT_MS ?? String(EXTENDED_TEST_TIMEOUT_MS) };
 }
 
 /**

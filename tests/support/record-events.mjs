@@ -1,5 +1,7 @@
 // Records the events and the outcome of a replication, and waits for events and conditions.
 
+import { trackWait } from './waiting.mjs';
+
 /**
  * @typedef {object} EventRecord
  * @property {string[]} events The names of the emitted events, in order. A `paused` event with an
@@ -61,14 +63,16 @@ export function recordEvents(replication) {
  * @param {string} eventName
  * @param {(payload: any) => boolean} [predicate]
  */
-export function waitForEvent(emitter, eventName, predicate = () => true) {
-  return new Promise((resolve) => {
+export function waitForEvent(emitter, eventName, predicate) {
+  const description = `the event "${eventName}"${predicate ? ` with ${predicate}` : ''}`;
+  const event = new Promise((resolve) => {
     emitter.on(eventName, function listener(payload) {
-      if (!predicate(payload)) return;
+      if (predicate && !predicate(payload)) return;
       emitter.removeListener(eventName, listener);
       resolve(payload);
     });
   });
+  return trackWait(description, () => event);
 }
 
 /**
@@ -88,11 +92,13 @@ export function summarizeResult(result) {
  * @param {import('node:test').TestContext} t
  * @param {() => unknown} condition May return a promise.
  */
-export async function waitFor(t, condition) {
-  for (let intervalMs = 5; !(await condition()); intervalMs *= 1.02) {
-    t.signal.throwIfAborted();
-    await new Promise((resolve) => {
-      setTimeout(resolve, intervalMs);
-    });
-  }
+export function waitFor(t, condition) {
+  return trackWait(String(condition), async () => {
+    for (let intervalMs = 5; !(await condition()); intervalMs *= 1.02) {
+      t.signal.throwIfAborted();
+      await new Promise((resolve) => {
+        setTimeout(resolve, intervalMs);
+      });
+    }
+  });
 }

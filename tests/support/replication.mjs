@@ -1,7 +1,7 @@
 // Fixtures and helpers that the tests of whole replications share.
 
-import { setTimeout as sleep } from 'node:timers/promises';
 import { waitFor } from './record-events.mjs';
+import { waitWhile } from './waiting.mjs';
 
 /** @typedef {import('node:test').TestContext} TestContext */
 /** @typedef {import('../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} FakeCouchDB */
@@ -82,8 +82,12 @@ export function waitForDocCount(t, db, count) {
  * @param {FakeCouchDB} couch
  * @param {RegExp} pattern - Tested against `METHOD /path?query`.
  */
-export async function waitForRequest(couch, pattern) {
-  while (couch.countRequests(pattern) === 0) await sleep(2);
+export function waitForRequest(couch, pattern) {
+  return waitWhile(
+    () => couch.countRequests(pattern) === 0,
+    2,
+    `a request that matches ${pattern}`,
+  );
 }
 
 /**

@@ -1,4 +1,5 @@
-// Checks what `npm test` prints, which files it leaves out, and which share a process.
+// Checks what `npm test` prints, how it ends a test that hangs, which files it leaves out, and
+// which share a process.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -54,6 +55,26 @@ test('prints failures and crashes, and skips no suite in CI', (t) => {
   assert.doesNotMatch(stdout, /all is well/);
   assert.match(stdout, /\n0 of 3 suites passed in \d+ s\. FAILED: firefox, .+\n$/);
 });
+
+for (const time of ['real', 'virtual']) {
+  test(`a test that hangs in ${time} time fails, and names what it was waiting for`, (t) => {
+    const urlOf = (name) => JSON.stringify(new URL(`../support/${name}`, import.meta.url));
+    const code = `
+      import { setupServer } from ${urlOf('fixtures.mjs')};
+      import { waitForRequest } from ${urlOf('replication.mjs')};
+      ${time === 'virtual' ? `import ${urlOf('virtual-time.mjs')};` : ''}
+      test('polls', async (t) => waitForRequest((await setupServer(t)).couch, /_never/));
+      test('hangs', (t) => setupServer(t).then(() => new Promise(() => {})));
+      test('still runs', (t) => t.diagnostic('the next test has run'));`;
+
+    const { status, stdout } = runTests([createTestFile(t, code)], { TEST_TIMEOUT_MS: '2000' });
+
+    assert.equal(status, 1);
+    assert.match(stdout, /✖ polls .+\nError: .+ waiting for a request that matches \/_never\//);
+    assert.match(stdout, /✖ hangs .+\n.*test timed out after 2000ms/);
+    assert.match(stdout, /the next test has run/);
+  });
+}
 
 test('no test of an invariant is left out as slow', () => {
   const sections = readFileSync(join(root, 'ARCHITECTURE.md'), 'utf8').split('\n## ');

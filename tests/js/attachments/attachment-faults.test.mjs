@@ -12,6 +12,7 @@ import { recordEvents } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 /** @typedef {import('../../../tools/servers/fake-couchdb/faults.mjs').Action} Action */
@@ -245,7 +246,7 @@ test('aborts a malformed multipart response instead of waiting for its end', asy
   await db.replicate.from(url);
 
   assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  while (!wasAborted) await sleep(5);
+  await waitWhile(() => !wasAborted, 5);
 });
 
 test('does not request documents again that arrived before a connection reset', async (t) => {
@@ -506,7 +507,7 @@ test('sends no more requests after cancel() during an attachment download', asyn
     });
     const db = createLocalDb(t, withWasm);
     const replication = db.replicate.from(url);
-    while (fault.hits === 0) await sleep(5);
+    await waitWhile(() => fault.hits === 0, 5);
 
     replication.cancel();
     const result = await replication;

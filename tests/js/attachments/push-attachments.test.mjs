@@ -15,6 +15,7 @@ import { createLocalDb } from '../../support/pouchdb.mjs';
 import { setupServer } from '../../support/fixtures.mjs';
 import { fakeServer } from '../../support/server-database.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm } = getPouchVariants(9);
@@ -137,7 +138,7 @@ test('does not repeat the completed uploads of a cancelled push', TEST_OPTIONS, 
     action: faults.hang(),
   });
   const push = db.replicate.to(url, { live: true, retry: true });
-  while (hang.hits === 0) await sleep(10);
+  await waitWhile(() => hang.hits === 0, 10);
   push.cancel();
   await push;
   const missingCount = 4 - database.docs.size;
@@ -157,13 +158,13 @@ test('cancel() aborts an upload of attachments', TEST_OPTIONS, async (t) => {
   await db.bulkDocs(makeAttachmentDocs(), { new_edits: false });
   couch.faults.add({ when: UPLOAD, times: Infinity, action: faults.hang() });
   const replication = db.replicate.to(url);
-  while (couch.countRequests(UPLOAD.path) === 0) await sleep(5);
+  await waitWhile(() => couch.countRequests(UPLOAD.path) === 0, 5);
 
   replication.cancel();
   const result = await replication;
 
   assert.deepEqual([result.status, result.doc_write_failures], ['cancelled', 0]);
-  while (couch.log.some(({ end }) => end === null)) await sleep(5);
+  await waitWhile(() => couch.log.some(({ end }) => end === null), 5);
   const requestCount = couch.countRequests();
   await sleep(100);
   assert.equal(couch.countRequests(), requestCount, 'no further request is sent');

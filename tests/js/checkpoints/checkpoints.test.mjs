@@ -12,6 +12,7 @@ import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { fakeServer } from '../../support/server-database.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 /** @typedef {import('../../support/replication.mjs').ServerDatabase} ServerDatabase */
@@ -37,7 +38,7 @@ function getServerCheckpoints(database) {
  */
 async function waitForServerCheckpoint(database, seq) {
   const hasSeq = ({ body }) => seqNumber(body.last_seq) === seq;
-  while (!getServerCheckpoints(database).some(hasSeq)) await sleep(10);
+  await waitWhile(() => !getServerCheckpoints(database).some(hasSeq), 10);
 }
 
 defineCheckpointTests(fakeServer, 'withWasm');
@@ -126,7 +127,7 @@ test(
     await db.put({ _id: 'new' });
 
     // The test times out unless the push resends the 30 lost documents.
-    while (database.docs.size < 41) await sleep(10);
+    await waitWhile(() => database.docs.size < 41, 10);
     replication.cancel();
     await replication;
   },
@@ -154,7 +155,7 @@ test(
       action: faults.delay(300),
     });
     await db.put({ _id: 'new' });
-    while (slowRead.hits === 0) await sleep(5);
+    await waitWhile(() => slowRead.hits === 0, 5);
     replication.cancel();
 
     assert.equal((await replication).status, 'cancelled');
@@ -177,7 +178,7 @@ test(
       action: faults.delay(500),
     });
     await db.put({ _id: 'new' });
-    while (slowWrite.hits === 0) await sleep(10);
+    await waitWhile(() => slowWrite.hits === 0, 10);
 
     replication.cancel();
     await db.replicate.to(url, { since: 0 });

@@ -3,13 +3,13 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
@@ -116,7 +116,7 @@ test(
     for (let edit = 1; edit <= 4; edit += 1) {
       const requestsBeforeEdit = couch.countRequests(/_bulk_get/);
       updateFailingDoc(database, { edit });
-      while (couch.countRequests(/_bulk_get/) === requestsBeforeEdit) await sleep(10);
+      await waitWhile(() => couch.countRequests(/_bulk_get/) === requestsBeforeEdit, 10);
     }
 
     await waitForEvent(replication, 'change', ({ docs }) => docs.some((doc) => doc.edit === 4));

@@ -1,12 +1,12 @@
 // Tests that a list with an index shows its first rows during a long pull.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { test } from 'node:test';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
+import { nextEvent } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const DOC_COUNT = 500;
@@ -37,7 +37,7 @@ for (const version of /** @type {const} */ ([7, 8, 9])) {
       const db = await createIndexedDb(t, getPouchVariants(version)[variant]);
 
       const pull = db.replicate.from(url, OPTIONS);
-      const [{ docs_written: firstCount }] = await once(pull, 'change');
+      const [{ docs_written: firstCount }] = await nextEvent(pull, 'change');
       const { rows } = await db.query('list');
       const result = await pull;
 
@@ -52,7 +52,7 @@ test('a query returns the `first` documents before the next write', async (t) =>
   const db = await createIndexedDb(t, withWasm);
 
   const pull = db.replicate.from(url, { ...OPTIONS, fastSync: { first: { limit: 20 } } });
-  await once(pull, 'first');
+  await nextEvent(pull, 'first');
   await new Promise((resolve) => {
     setTimeout(resolve, 100);
   });
@@ -67,7 +67,7 @@ test('a delayed query returns early, even if the feed starts with deletions', as
   const db = await createIndexedDb(t, withWasm);
 
   const pull = db.replicate.from(url, OPTIONS);
-  await once(pull, 'change');
+  await nextEvent(pull, 'change');
   await new Promise((resolve) => {
     setTimeout(resolve, 500);
   });
@@ -99,7 +99,7 @@ for (const [description, onChange] of Object.entries({
   test(`a pull completes if an index ${description}`, async (t) => {
     const { url } = await setupServer(t, { docs: DOC_COUNT });
     const db = await createIndexedDb(t, withWasm);
-    const [[{ view }]] = await Promise.all([once(db, 'indexing'), db.query('list')]);
+    const [[{ view }]] = await Promise.all([nextEvent(db, 'indexing'), db.query('list')]);
 
     const result = await db.replicate.from(url, OPTIONS).on('change', () => onChange(db, view));
 
@@ -112,7 +112,7 @@ test('a pull that is cancelled while it waits for an index writes nothing more',
   const { url } = await setupServer(t, { docs: DOC_COUNT });
   const db = await createIndexedDb(t, withWasm);
   const pull = db.replicate.from(url, OPTIONS);
-  await once(pull, 'change');
+  await nextEvent(pull, 'change');
   const before = await db.info();
 
   pull.cancel();

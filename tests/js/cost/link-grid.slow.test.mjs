@@ -7,7 +7,6 @@
 
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
@@ -15,6 +14,7 @@ import { setupLink } from '../../support/link.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { nextEvent } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 /** @import { TestContext } from 'node:test' */
@@ -128,12 +128,12 @@ async function setupCell(t, PouchDB, { direction, workload, limits }) {
 
 async function waitForServerWrite(database) {
   const initialCount = database.docs.size;
-  while (database.docs.size === initialCount) await once(database.events, 'update');
+  while (database.docs.size === initialCount) await nextEvent(database.events, 'update');
 }
 
 async function waitForLocalWrite(db) {
   const feed = db.changes({ live: true });
-  await once(feed, 'change');
+  await nextEvent(feed, 'change');
   feed.cancel();
 }
 

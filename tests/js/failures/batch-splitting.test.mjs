@@ -10,6 +10,7 @@ import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
@@ -166,7 +167,7 @@ test('stops sending the rest of a split batch after cancel()', TIMEOUT, async (t
   const countWrites = () =>
     couch.findRequests(/_bulk_docs/).filter(({ status }) => status === 201).length;
   const push = db.replicate.to(url);
-  while (countWrites() < 2) await sleep(1);
+  await waitWhile(() => countWrites() < 2, 1);
 
   push.cancel();
   await push;

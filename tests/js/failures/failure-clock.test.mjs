@@ -10,6 +10,7 @@ import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitFor, waitForEvent } from '../../support/record-events.mjs';
 import { collectEvents } from '../../support/replication.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
@@ -49,7 +50,7 @@ async function measureFailure(t, PouchDB, { path, action, durationMs, options = 
   const requestCount = couch.countRequests();
   fault.remove();
   const recoveredAt = performance.now();
-  while (!(await isInSync())) await sleep(250);
+  await waitWhile(async () => !(await isInSync()), 250);
   sync.cancel();
   await sync;
   return { isTold, requestCount, resumeMs: performance.now() - recoveredAt };

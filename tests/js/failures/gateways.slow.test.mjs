@@ -8,6 +8,7 @@ import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { recordEvents, waitForEvent } from '../../support/record-events.mjs';
 import { createLocalDb, createPouchVariants } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = createPouchVariants();
@@ -99,7 +100,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const stalledPull = createLocalDb(t, PouchDB).replicate.from(couch.dbUrl('slow'), {
         fastSync: { stallTimeout: 600_000 },
       });
-      while (fault.hits < (isPlanned ? 2 : 1)) await sleep(10);
+      await waitWhile(() => fault.hits < (isPlanned ? 2 : 1), 10);
 
       const result = await createLocalDb(t, PouchDB).replicate.from(url);
 

@@ -11,6 +11,7 @@ import { assertCheckpointNotAhead, pullWithFaults } from '../../support/pull-wit
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 /** @typedef {import('../../../tools/servers/fake-couchdb/faults.mjs').Action} Action */
@@ -204,7 +205,7 @@ test('recovers from a fault with `retry: true`', GROUP_OPTIONS, async (t) => {
         batch_size: 20,
         back_off_function: () => 10,
       });
-      while ((await db.info()).doc_count < 60) await sleep(20);
+      await waitWhile(async () => (await db.info()).doc_count < 60, 20);
       replication.cancel();
       await replication;
 

@@ -10,6 +10,7 @@ import { waitForEvent } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
@@ -205,7 +206,7 @@ for (const [failure, action] of Object.entries({
     outage.remove();
     database.bulkDocs(makeDocs(10, 100));
 
-    while (database.docs.size < 20 || (await db.info()).doc_count < 20) await sleep(10);
+    await waitWhile(async () => database.docs.size < 20 || (await db.info()).doc_count < 20, 10);
     sync.cancel();
     await sync;
   });

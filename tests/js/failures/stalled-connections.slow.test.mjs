@@ -3,7 +3,6 @@
 // if responses are buffered so that heartbeats do not arrive.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
@@ -14,6 +13,7 @@ import { waitFor } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeFileDoc, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { nextEvent } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm } = getPouchVariants(9);
@@ -203,7 +203,7 @@ test('a checkpoint may wait behind uploads for longer than the timeout', TIMEOUT
   const { couch, database } = await setupServer(t);
   let upload;
   async function gateway(request, response) {
-    if (request.url.includes('_bulk_docs')) upload = once(response, 'close');
+    if (request.url.includes('_bulk_docs')) upload = nextEvent(response, 'close');
     else await upload;
     couch.serve(request, response);
   }

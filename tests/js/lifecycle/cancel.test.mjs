@@ -14,6 +14,7 @@ import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 import { matchRequest, waitForRequest } from '../../support/replication.mjs';
+import { trackWait, waitWhile } from '../../support/waiting.mjs';
 
 const { withWasm } = getPouchVariants(9);
 
@@ -137,7 +138,7 @@ test('cancels during a write to the local database', async (t) => {
     };
   });
   const replication = db.replicate.from(url, { batch_size: 50 });
-  await writeStarted;
+  await trackWait('the first local write', () => writeStarted);
 
   replication.cancel();
 
@@ -270,7 +271,7 @@ test('cancel() still works after removeAllListeners()', async (t) => {
   const db = createLocalDb(t, withWasm);
   const replication = db.replicate.to(url, { live: true, retry: true });
   await db.put({ _id: 'before' });
-  while (database.docs.size === 0) await sleep(10);
+  await waitWhile(() => database.docs.size === 0, 10);
 
   replication.removeAllListeners();
   replication.cancel();

@@ -12,6 +12,7 @@ import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 import { matchRequest, waitForRequest } from '../../support/replication.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 
 const { withWasm } = getPouchVariants(9);
 
@@ -22,7 +23,7 @@ const { withWasm } = getPouchVariants(9);
  * @param {import('../../support/replication.mjs').FakeCouchDB} couch
  */
 async function assertServerIdle(couch) {
-  while (couch.log.some(({ end }) => end === null)) await sleep(2);
+  await waitWhile(() => couch.log.some(({ end }) => end === null), 2);
   const listNonCheckpointUrls = () =>
     couch.log.map(({ url }) => url).filter((url) => !/_local/.test(url));
   const urlsBefore = listNonCheckpointUrls();
@@ -103,7 +104,7 @@ for (const side of ['source', 'target']) {
     const remote = new withWasm(url);
     couch.faults.add({ when: { path: /_bulk_docs/ }, times: 1, after: 1, action: faults.hang() });
     const recording = recordEvents(db.replicate.to(remote, { batch_size: 20 }));
-    while (couch.countRequests(/_bulk_docs/) < 2) await sleep(2);
+    await waitWhile(() => couch.countRequests(/_bulk_docs/) < 2, 2);
 
     await (side === 'source' ? db : remote).destroy();
     await recording.ended;

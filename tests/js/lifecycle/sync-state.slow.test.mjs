@@ -11,6 +11,7 @@ import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 import { reopenLocalDb } from '../../support/replication.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 
 const { withWasm } = getPouchVariants(9);
 const LIVE_OPTIONS = { live: true, retry: true };
@@ -91,7 +92,7 @@ test(
       await db.bulkDocs(makeDocs(3, round * 10));
       await sleep(10);
     }
-    while (database.docs.size < 60) await sleep(10);
+    await waitWhile(() => database.docs.size < 60, 10);
     for (const push of pushes) push.cancel();
     await Promise.all(pushes);
 

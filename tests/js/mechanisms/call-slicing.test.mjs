@@ -9,6 +9,7 @@ import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitFor } from '../../support/record-events.mjs';
 import { assertSameDatabase, takeSnapshot } from '../../support/snapshot.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
@@ -150,7 +151,7 @@ test('an adapter on LevelDB gets whole batches', async (t) => {
 test('no further slice is compared after `cancel()`', async (t) => {
   const { url, db, calls } = await setup(t, withWasm, NOTES, 'third-party');
   const replication = db.replicate.from(url);
-  while (calls.lookupCount === 0) await sleep(1);
+  await waitWhile(() => calls.lookupCount === 0, 1);
 
   replication.cancel();
   await sleep(1_000);

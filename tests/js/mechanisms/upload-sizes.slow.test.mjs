@@ -2,7 +2,6 @@
 // not be mistaken for a low bandwidth.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
@@ -10,6 +9,7 @@ import { makeDocs, makeLongDocs, setupServer } from '../../support/fixtures.mjs'
 import { setupLink } from '../../support/link.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
+import { nextEvent } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const DOC_COUNT = 3_000;
@@ -128,7 +128,7 @@ test("no upload reaches a gateway's timeout when the bandwidth drops", async (t)
   const { database, db, remote, uplink } = await setupSlowPush(t, { bytesPerSecond: 150_000 });
 
   const push = db.replicate.to(remote);
-  await once(push, 'change');
+  await nextEvent(push, 'change');
   await sleep(3_000);
   uplink.bytesPerSecond = 20_000;
   await push;
@@ -141,7 +141,7 @@ test("uploads do not grow back into a gateway's timeout", async (t) => {
   const { database, db, remote, uplink } = await setupSlowPush(t, { bytesPerSecond: 8_000 });
 
   const push = db.replicate.to(remote, { fastSync: { stallTimeout: 60_000 } });
-  await once(push, 'change');
+  await nextEvent(push, 'change');
   const firstTimeoutCount = uplink.timeoutCount;
   await push;
 

@@ -1,7 +1,6 @@
 // Tests that a push sends the current revision of a document that the app keeps editing.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import transformPouch from 'transform-pouch';
@@ -11,6 +10,7 @@ import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import { makeSizedAttachment } from '../../support/suites/push-attachments.mjs';
+import { nextEvent } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm } = getPouchVariants(9);
@@ -127,7 +127,7 @@ for (const [kind, options] of Object.entries({
 test('keeps up with autosave, and sends no revision twice', async (t) => {
   const { url, db } = await setupPush(t, { auto_compaction: true });
   const push = db.replicate.to(url, { live: true, retry: true });
-  await once(push, 'paused');
+  await nextEvent(push, 'paused');
   const pushedSaves = [];
   push.on('change', ({ docs }) => pushedSaves.push(...docs.flatMap(({ saves }) => saves ?? [])));
 

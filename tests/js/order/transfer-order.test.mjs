@@ -1,7 +1,6 @@
 // Tests in which order documents arrive, and what the app is told on the way.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import transformPouch from 'transform-pouch';
@@ -11,6 +10,7 @@ import { getPouchVariants, testParity } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitFor } from '../../support/record-events.mjs';
 import { makeSizedAttachment } from '../../support/suites/push-attachments.mjs';
+import { nextEvent } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
@@ -116,7 +116,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       couch.faults.add({ when: { path: /scan-/ }, times: Infinity, action: faults.hang() });
 
       const replication = db.replicate[way](url);
-      const [{ docs }] = await once(replication, 'change');
+      const [{ docs }] = await nextEvent(replication, 'change');
       const hasWaited = couch.log.some(({ fault, end }) => fault && end !== null);
       replication.cancel();
       await replication;
@@ -146,7 +146,7 @@ test('a failed revision is retried although the push is never idle', async (t) =
   const when = faults.requestContains('unlucky');
   const fault = couch.faults.add({ when, times: Infinity, action: faults.status(500) });
   const push = db.replicate.to(url, LIVE);
-  await once(push, 'paused');
+  await nextEvent(push, 'paused');
   await db.put({ _id: 'unlucky' });
 
   for (const entry of makeDocs(300)) {
@@ -183,7 +183,7 @@ test(
     const push = db.replicate.to(url, LIVE);
     t.after(() => push.cancel());
 
-    await once(push, 'denied');
+    await nextEvent(push, 'denied');
     failure.remove();
 
     await waitFor(t, () => database.docs.has('child'));

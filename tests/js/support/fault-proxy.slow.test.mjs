@@ -6,6 +6,7 @@ import http from 'node:http';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startFaultProxy } from '../../support/fault-proxy.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
 const BODY_BYTES = 50_000;
@@ -84,7 +85,7 @@ test('a stalled response stays open and does not block other requests', async (t
   });
   const controller = new AbortController();
   const stalledResponse = fetch(proxy.url, { signal: controller.signal });
-  while (serverStats.requestCount === 0) await sleep(1);
+  await waitWhile(() => serverStats.requestCount === 0, 1);
 
   proxy.conditions.responseFault = undefined;
   assert.equal((await download(proxy.url)).status, 200);

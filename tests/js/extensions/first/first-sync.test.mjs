@@ -3,7 +3,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { pendingUploads } from '../../../../dist/index.js';
 import { getPouchVariants } from '../../../support/parity.mjs';
 import { faults } from '../../../../tools/servers/fake-couchdb/index.mjs';
@@ -17,6 +16,7 @@ import {
 } from '../../../support/snapshot.mjs';
 import '../../../support/virtual-time.mjs';
 import { collectEvents } from '../../../support/replication.mjs';
+import { waitWhile } from '../../../support/waiting.mjs';
 
 /** @typedef {import('../../../support/replication.mjs').ServerDatabase} ServerDatabase */
 
@@ -244,7 +244,7 @@ test('`first` does not miss deletions that happen during its download', TEST_OPT
   });
   const db = createLocalDb(t, withWasm);
   const pull = db.replicate.from(url, { batch_size: 3, fastSync: { first: { limit: 3 } } });
-  while (couch.countRequests(/_bulk_get/) === 0) await sleep(1);
+  await waitWhile(() => couch.countRequests(/_bulk_get/) === 0, 1);
 
   const newDocs = makeDocs(3, 10);
   deleteServerDocs(database, makeDocs(3));

@@ -3,7 +3,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import fc from 'fast-check';
 import { pendingUploads } from '../../../../dist/index.js';
 import { getPouchVariants } from '../../../support/parity.mjs';
@@ -24,6 +23,7 @@ import {
   reopenLocalDb,
   startReplication,
 } from '../../../support/replication.mjs';
+import { waitWhile } from '../../../support/waiting.mjs';
 
 /** @typedef {import('../../../support/replication.mjs').FakeCouchDB} FakeCouchDB */
 
@@ -340,7 +340,7 @@ test(
     // Uploads keep failing, so that the documents stay pending. The test times out if they are not.
     couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action: faults.status(500) });
     outage.remove();
-    while ((await pendingUploads(reopenedDb, url)).length < 5) await sleep(20);
+    await waitWhile(async () => (await pendingUploads(reopenedDb, url)).length < 5, 20);
     sync.cancel();
     await sync;
   },
