@@ -24,6 +24,7 @@ seed always produces the same run.
   --replicator NAME  withWasm, withoutWasm or builtin for every app (default: generated)
   --route NAME       planned or plain for every app; planned drops wrappers that prevent it
   --dist FOLDER      the build to test (default: dist)
+  --core             that build has no extensions: skip the status and pendingUploads()
   --parallel K       the number of threads (default: one per core)`;
 
 /** The number of scenarios between progress messages. */
@@ -45,6 +46,7 @@ function parseOptions() {
       replicator: { type: 'string' },
       route: { type: 'string' },
       dist: { type: 'string' },
+      core: { type: 'boolean' },
       parallel: { type: 'string' },
       shrink: { type: 'boolean' },
       trace: { type: 'boolean' },
@@ -67,6 +69,7 @@ function parseOptions() {
     throw new TypeError('--route and --replicator cannot be combined');
   if (values.dist && !existsSync(join(values.dist, 'index.cjs')))
     throw new TypeError('--dist must be a folder with index.cjs');
+  if (values.core && !values.dist) throw new TypeError('--core needs --dist');
   const from = Number(values.seed ?? values.from ?? 1);
   const to = Number(values.seed ?? values.to ?? from + 99);
   if (to < from) throw new TypeError('--to must not be less than --from');
@@ -124,6 +127,7 @@ async function main(options) {
     options[name] ? [`--${name}`, options[name]] : [],
   );
   if (options.control) sharedArgs.push('--control');
+  if (options.core) sharedArgs.push('--core');
   const totals = { passed: 0, failed: 0, sharedWithBuiltin: 0 };
   /** @type {Map<string, Set<number | string>>} */
   const failuresByKind = new Map();

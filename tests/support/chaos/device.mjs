@@ -22,6 +22,7 @@ export const DRAIN_MS = 60_000;
  * @typedef {object} Context The state that all devices of a simulation share.
  * @property {import('./server.mjs').Server} server
  * @property {string} pluginPath
+ * @property {boolean} hasExtensions
  * @property {Set<string>} possiblyDamagedIds
  * @property {(violation: import('./oracle.mjs').Violation) => void} onViolation
  * @property {(line: string) => void} log
@@ -101,6 +102,10 @@ export class Device {
 
   get runsBuiltin() {
     return !this.#app.plugin || this.#isTryingBuiltin;
+  }
+
+  get #recordsUploads() {
+    return this.#context.hasExtensions && Boolean(this.#app.plugin);
   }
 
   get app() {
@@ -295,7 +300,7 @@ export class Device {
       if (!error || !mayFail) await oracle.checkConverged(scope, 'not-converged');
     }
     await this.checkPending(database);
-    if (this.#app.plugin && canSync) await this.#checkOnlyMissingArePending(database);
+    if (this.#recordsUploads && canSync) await this.#checkOnlyMissingArePending(database);
   }
 
   /**
@@ -387,7 +392,7 @@ export class Device {
    */
   async #replicateOnce(database, direction, { mayFail }) {
     const oracle = this.oracle(database);
-    const observesStatus = this.#mayLackRecords;
+    const observesStatus = this.#context.hasExtensions && this.#mayLackRecords;
     // On the plain route, `mayFail` is the verdict of the built-in replicator.
     const dependsOnBuiltin = !this.#app.usesPlainRoute;
     for (let attempt = 1; attempt <= MAX_FINAL_ATTEMPTS; attempt++) {
@@ -420,7 +425,7 @@ export class Device {
   /** @param {string} database */
   async checkPending(database) {
     const { plugin, db } = this.#app;
-    if (!plugin) return;
+    if (!this.#recordsUploads) return;
     await this.oracle(database).checkPending(() =>
       withTimeout(plugin.pendingUploads(db, this.#getUrl(database))),
     );

@@ -6,7 +6,7 @@ import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { compare } from './comparison.mjs';
-import { configureApps, forceRoute, isSituation } from './scenario.mjs';
+import { configureApps, forceRoute, isSituation, withoutExtensions } from './scenario.mjs';
 
 const DEFAULT_DIST_PATH = fileURLToPath(new URL('../../../dist', import.meta.url));
 /** The real time after which a simulation is aborted, in case it is stuck in a synchronous loop. */
@@ -30,14 +30,15 @@ export class Simulator {
   /**
    * @param {object} [options]
    * @param {string} [options.dist] The directory of the build to test.
+   * @param {boolean} [options.core] Whether that build has no extensions.
    * @param {string} [options.replicator] Overrides the replicator of every app.
    * @param {string} [options.route] `planned` or `plain`. Overrides the route of every app.
    * @param {boolean} [options.control] Compares the built-in replicator with itself.
    */
-  constructor({ dist = DEFAULT_DIST_PATH, replicator, route, control = false } = {}) {
+  constructor({ dist = DEFAULT_DIST_PATH, core = false, replicator, route, control = false } = {}) {
     this.#isControl = control;
     this.#route = route;
-    this.#options = { pluginPath: resolve(dist, 'index.cjs'), replicator };
+    this.#options = { pluginPath: resolve(dist, 'index.cjs'), hasExtensions: !core, replicator };
   }
 
   /**
@@ -52,7 +53,8 @@ export class Simulator {
    * @returns {Promise<Output & { sharedWithBuiltin: Output['violations'], builtin?: Output }>}
    */
   async run(original) {
-    const scenario = this.#route ? forceRoute(original, this.#route) : original;
+    const routed = this.#route ? forceRoute(original, this.#route) : original;
+    const scenario = this.#options.hasExtensions ? routed : withoutExtensions(routed);
     const output = await this.#simulate(
       this.#isControl ? toControl(scenario) : scenario,
       this.#options,

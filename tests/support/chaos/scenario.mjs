@@ -61,6 +61,22 @@ export function forceRoute(scenario, route) {
 }
 
 /**
+ * Returns a scenario in which no app observes the status, or sets `first` or `compressUploads`. So
+ * the allowances for those do not apply either.
+ *
+ * @param {any} scenario
+ */
+export function withoutExtensions(scenario) {
+  const steps = scenario.steps.map((step) =>
+    step.observesStatus ? { ...step, observesStatus: false } : step,
+  );
+  return configureApps({ ...scenario, steps }, (config) => ({
+    ...config,
+    fastSync: { ...config.fastSync, first: undefined, compressUploads: undefined },
+  }));
+}
+
+/**
  * Returns whether a scenario is a situation, which is compared with the built-in replicator.
  *
  * @param {any} scenario

@@ -27,6 +27,7 @@ const REACTION_MS = 50;
  *
  * @typedef {object} Options
  * @property {string} pluginPath The path of the CommonJS build under test.
+ * @property {boolean} hasExtensions Whether that build has the status and upload records.
  * @property {'withWasm' | 'withoutWasm' | 'builtin'} [replicator] Overrides the replicator of every
  *   app.
  *
@@ -80,7 +81,7 @@ class Simulation {
    * @param {Options} options
    * @param {Output} output
    */
-  constructor(scenario, { pluginPath, replicator }, output) {
+  constructor(scenario, { pluginPath, hasExtensions, replicator }, output) {
     this.#output = output;
     this.#scenario = scenario;
     this.#replicator = replicator;
@@ -90,6 +91,7 @@ class Simulation {
     const context = {
       server: this.#server,
       pluginPath,
+      hasExtensions,
       possiblyDamagedIds: this.#possiblyDamagedIds,
       onViolation,
       log,
