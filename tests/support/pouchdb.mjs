@@ -6,7 +6,11 @@ import { tmpdir } from 'node:os';
 import { join, sep } from 'node:path';
 import { compileFunction } from 'node:vm';
 import memory from 'pouchdb-adapter-memory';
-import fastSync from '../../dist/index.js';
+import { COMMONJS_PATH, importPlugin } from './dist.mjs';
+
+export { hasExtensions } from './dist.mjs';
+
+export const { default: fastSync, pendingUploads, verify } = await importPlugin();
 
 const require = createRequire(import.meta.url);
 
@@ -21,7 +25,7 @@ const POUCHDB_PACKAGES = {
  * The plugin with invalid WebAssembly, which makes it use its fallback. The CommonJS build is a
  * separate instance of the plugin, so the failure does not affect `fastSync`.
  */
-const fastSyncWithoutWasm = require('../../dist/index.cjs').with({ wasm: new Uint8Array(8) });
+const fastSyncWithoutWasm = require(COMMONJS_PATH).with({ wasm: new Uint8Array(8) });
 
 let localDbCount = 0;
 
@@ -50,7 +54,7 @@ export function loadBuiltinGetDocs() {
 
 /** Loads a new copy of the plugin, whose engine has neither loaded nor trapped. */
 export function loadFreshPlugin() {
-  const entryPath = require.resolve('../../dist/index.cjs');
+  const entryPath = require.resolve(COMMONJS_PATH);
   delete require.cache[entryPath];
   return require(entryPath);
 }

@@ -6,11 +6,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { pendingUploads, verify } from '../../../dist/index.js';
 import { withLocalDb, withServers } from '../../support/database-pairs.mjs';
 import { makeReplicatedDoc, makeRev } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { propertySettings } from '../../support/property-settings.mjs';
+import { pendingUploads, verify } from '../../support/pouchdb.mjs';
 import '../../support/virtual-time.mjs';
 
 const NEW_YEAR = '2026-01-01T00:00:00.000Z';

@@ -7,9 +7,8 @@ import { createRequire } from 'node:module';
 import { test } from 'node:test';
 import { compileFunction } from 'node:vm';
 import memory from 'pouchdb-adapter-memory';
-import fastSync from '../../../dist/index.js';
 import { setupServer } from '../../support/fixtures.mjs';
-import { createLocalDb } from '../../support/pouchdb.mjs';
+import { createLocalDb, fastSync, hasExtensions } from '../../support/pouchdb.mjs';
 
 function loadPouchDBWithOldEvents() {
   const require = createRequire(import.meta.url);
@@ -35,5 +34,5 @@ test('syncs, and calls each kind of listener', async (t) => {
 
   assert.deepEqual([(await db.info()).doc_count, database.docs.size], [4, 4]);
   assert.equal(onFirstChange.mock.callCount(), 1);
-  assert.equal(states.at(-1), 'up-to-date');
+  if (hasExtensions) assert.equal(states.at(-1), 'up-to-date');
 });

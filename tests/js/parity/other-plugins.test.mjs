@@ -9,12 +9,19 @@ import validation from 'pouchdb-validation';
 import wrappers4 from 'pouchdb-wrappers';
 import transformPouch from 'transform-pouch';
 import transformPouch1 from 'transform-pouch1';
-import fastSync, { pendingUploads, verify } from '../../../dist/index.js';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { testParity } from '../../support/parity.mjs';
-import { createLocalDb, loadFreshPouchDB } from '../../support/pouchdb.mjs';
+import {
+  createLocalDb,
+  fastSync,
+  hasExtensions,
+  loadFreshPouchDB,
+  pendingUploads,
+  verify,
+} from '../../support/pouchdb.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
+import { assertPending, waitUntilUpToDate } from '../../support/extensions.mjs';
 import '../../support/virtual-time.mjs';
 
 const SECRET_NOTE = { _id: 'diary', text: 'private words' };
@@ -460,14 +467,14 @@ describe('handlers of pouchdb-wrappers that change a call', () => {
     await db.replicate.to(url, { checkpoint: false });
 
     const sync = db.sync(url, { live: true });
-    const status = await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+    const status = await waitUntilUpToDate(sync);
     const changed = waitForEvent(sync, 'change');
     await db.put({ _id: 'later' });
     await changed;
     sync.cancel();
 
     assert.equal((await sync).push.status, 'cancelled');
-    assert.equal(status.pendingUploads, null);
+    if (hasExtensions) assert.equal(status.pendingUploads, null);
     assert.deepEqual([...database.docs.keys()], ['public', 'later']);
     assert.equal(warnings.filter((message) => message.includes('built-in')).length, 1);
   });
@@ -643,7 +650,7 @@ test("never calls pouchdb-core's get() if the adapter has its own, as worker-pou
   await db.sync(url);
 
   assert.equal(database.docs.size, 3);
-  assert.deepEqual(await pendingUploads(db, url), []);
+  await assertPending(db, url, []);
 });
 
 describe('documents that a wrapper holds back', () => {

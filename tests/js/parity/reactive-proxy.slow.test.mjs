@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setupServer } from '../../support/fixtures.mjs';
-import { createLocalDb, createPouchVariants } from '../../support/pouchdb.mjs';
+import { createLocalDb, createPouchVariants, hasExtensions } from '../../support/pouchdb.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
 import '../../support/virtual-time.mjs';
 
@@ -44,7 +44,7 @@ test('a live sync can be inspected and cancelled through a proxy', async (t) => 
   await waitForEvent(sync, 'paused');
   const proxy = makeReactive(sync);
 
-  assert.equal(proxy.fastSync.status.error, null);
+  if (hasExtensions) assert.equal(proxy.fastSync.status.error, null);
   proxy.cancel();
 
   const { push, pull } = await sync;

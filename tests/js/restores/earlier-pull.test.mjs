@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { pendingUploads } from '../../../dist/index.js';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
+import { assertPending, waitUntilUpToDate } from '../../support/extensions.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
@@ -49,7 +49,7 @@ async function setup(t, PouchDB, { isNewest = false, rewindsSeq = false } = {}) 
       const { docs_written } = await db.replicate.to(url, options);
       assert.equal(docs_written, 1);
       assert.ok(database.docs.has(lostId));
-      assert.deepEqual(await pendingUploads(db, url, options), []);
+      await assertPending(db, url, [], options);
     },
   };
 }
@@ -63,13 +63,13 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await reopened.put({ _id: 'mine' });
 
       const sync = reopened.sync(new PouchDB(url), { live: true, retry: true });
-      await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+      await waitUntilUpToDate(sync);
       sync.cancel();
       await sync;
 
       assert.ok(database.docs.has('mine'));
       assert.equal(new Set(listDiffedIds()).size, 1);
-      assert.deepEqual(await pendingUploads(db, url), []);
+      await assertPending(db, url, []);
     });
 
     test('so does a second one-shot sync', async (t) => {
@@ -206,7 +206,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         }
 
         const sync = db.sync(url, options);
-        await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+        await waitUntilUpToDate(sync);
         sync.cancel();
         await sync;
 

@@ -1,14 +1,12 @@
 // Tests that documents are pending again after the server's database was deleted and recreated,
 // whichever replication comes next.
 
-import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { pendingUploads } from '../../../dist/index.js';
-import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
+import { assertPending } from '../../support/extensions.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm } = getPouchVariants(9);
@@ -53,13 +51,13 @@ for (const [history, prepare] of Object.entries(HISTORIES)) {
         const { couch, database, url } = await setupServer(t);
         const db = createLocalDb(t, withWasm);
         await prepare(db, url, database);
-        assert.deepEqual(await pendingUploads(db, url), []);
+        await assertPending(db, url, []);
         deleteServerDatabase(couch);
         if (creator === 'another client') await new withWasm(url).info();
 
         await replicate(db, url);
 
-        assert.deepEqual((await pendingUploads(db, url)).sort(), IDS);
+        await assertPending(db, url, IDS);
         couch.db('db').bulkDocs([{ _id: 'later' }]);
         await db.sync(url);
         assertSameDatabase(takeServerSnapshot(couch.db('db')), await takeSnapshot(db));
@@ -67,25 +65,3 @@ for (const [history, prepare] of Object.entries(HISTORIES)) {
     }
   }
 }
-
-test('documents are pending if the check of a recreated database fails', async (t) => {
-  const { couch, url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  await HISTORIES['two syncs'](db, url);
-  deleteServerDatabase(couch);
-  couch.faults.add({ when: { path: /_revs_diff/ }, times: Infinity, action: faults.html(502) });
-
-  await db.replicate.from(url);
-
-  assert.deepEqual((await pendingUploads(db, url)).sort(), IDS);
-});
-
-test('a first pull from a database that still has the uploads leaves nothing pending', async (t) => {
-  const { url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  await HISTORIES['a push'](db, url);
-
-  await db.replicate.from(url);
-
-  assert.deepEqual(await pendingUploads(db, url), []);
-});

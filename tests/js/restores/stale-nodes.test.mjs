@@ -5,40 +5,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pendingUploads, verify } from '../../../dist/index.js';
 import { backUpDatabase } from '../../support/backup.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults, StaleNode } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { waitFor, waitForEvent } from '../../support/record-events.mjs';
-import { createLocalDb } from '../../support/pouchdb.mjs';
+import { createLocalDb, hasExtensions, verify } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { setupSyncedDevice } from '../../support/synced-device.mjs';
+import { assertPending, waitUntilUpToDate } from '../../support/extensions.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
 const TIMEOUT = { timeout: 30_000 };
 const LIVE = { live: true, retry: true, back_off_function: () => 50 };
-
-/**
- * Starts a server, and a device that has uploaded 20 documents to it.
- *
- * @param {import('node:test').TestContext} t
- * @param {any} PouchDB
- */
-async function setupSyncedDevice(t, PouchDB) {
-  const server = await setupServer(t);
-  const db = createLocalDb(t, PouchDB);
-  await db.bulkDocs(makeDocs(20));
-  await db.sync(server.url);
-  const warnings = [];
-  const logger = { debug() {}, warn: (/** @type {string} */ text) => warnings.push(text) };
-  return {
-    ...server,
-    db,
-    options: { fastSync: { logger } },
-    listPending: () => pendingUploads(db, server.url),
-    hasDiscardedRecords: () => warnings.some((text) => /discarding the upload records/.test(text)),
-  };
-}
 
 /**
  * Purges documents as soon as they are uploaded, as a worker that processes jobs does.
@@ -84,58 +63,6 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     });
   }
 
-  test(`${variant}: the next sync undoes what a cut-off node has caused`, TIMEOUT, async (t) => {
-    const device = await setupSyncedDevice(t, PouchDB);
-    const { couch, database, db, url, options, listPending } = device;
-    const cutOffNode = new StaleNode(database, 'cutOff', ({ method }) => method !== 'PUT');
-    await db.bulkDocs(makeDocs(50, 100));
-    await db.sync(url);
-    database.staleNode = cutOffNode;
-    couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action: faults.html(502) });
-    await assert.rejects(db.sync(url, options).then());
-    assert.ok(device.hasDiscardedRecords());
-
-    database.staleNode = null;
-    couch.faults.clear();
-    await db.sync(url);
-
-    assert.deepEqual(await listPending(), []);
-  });
-
-  test(`${variant}: the next sync corrects a stale comparison`, TIMEOUT, async (t) => {
-    const { database, db, url, listPending } = await setupSyncedDevice(t, PouchDB);
-    const laggingNode = new StaleNode(database, 'lagging');
-    await db.put({ _id: 'uploaded' });
-    await db.sync(url);
-    database.staleNode = laggingNode;
-    await verify(db, url);
-    assert.deepEqual(await listPending(), ['uploaded']);
-
-    database.staleNode = null;
-    await db.replicate.to(url);
-
-    assert.deepEqual(await listPending(), []);
-  });
-
-  test(`${variant}: an idle live sync corrects a stale comparison`, TIMEOUT, async (t) => {
-    const { database, db, url, listPending } = await setupSyncedDevice(t, PouchDB);
-    const laggingNode = new StaleNode(database, 'lagging');
-    await db.put({ _id: 'uploaded' });
-    await db.sync(url);
-    // The pull would confirm the document too, so let it pass the change.
-    await db.sync(url);
-    database.staleNode = laggingNode;
-    await verify(db, url);
-    const sync = db.sync(url, LIVE);
-    await sleep(60_000);
-    assert.deepEqual(await listPending(), ['uploaded']);
-
-    database.staleNode = null;
-
-    await waitFor(t, async () => (await listPending()).length === 0);
-    sync.cancel();
-  });
-
   test(`${variant}: uploads once to a server that purges each upload`, TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t);
     // The second upload of each round but the first fails once.
@@ -154,7 +81,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     await db.sync(url);
 
     assert.equal(deliveredIds.length, 180);
-    assert.deepEqual(await pendingUploads(db, url), []);
+    await assertPending(db, url, []);
   });
 
   test(`${variant}: leaves no purged upload pending after a failure`, TIMEOUT, async (t) => {
@@ -167,26 +94,26 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     await db.replicate.to(url, { batch_size: 20, retry });
 
     assert.equal(new Set(deliveredIds).size, 60);
-    assert.deepEqual(await pendingUploads(db, url), []);
+    await assertPending(db, url, []);
   });
 
   test(
     `${variant}: an upload to a cut-off node is pending until it rejoins`,
     TIMEOUT,
     async (t) => {
-      const { database, db, url, listPending } = await setupSyncedDevice(t, PouchDB);
+      const { database, db, url } = await setupSyncedDevice(t, PouchDB);
       database.staleNode = new StaleNode(database, 'cutOff');
       await db.put({ _id: 'single-copy' });
 
       for (let round = 0; round < 2; round++) {
         await db.sync(url);
-        assert.deepEqual(await listPending(), ['single-copy']);
+        await assertPending(db, url, ['single-copy']);
       }
       assert.deepEqual((await verify(db, url)).missingOnRemote, ['single-copy']);
 
       database.staleNode = null;
       await db.sync(url);
-      assert.deepEqual(await listPending(), []);
+      await assertPending(db, url, []);
     },
   );
 }
@@ -249,7 +176,7 @@ test('a live sync does not upload documents that are purged once pulled', TIMEOU
 
   database.bulkDocs(makeDocs(30, 100));
   await waitForEvent(sync, 'change');
-  await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
+  await waitUntilUpToDate(sync);
   sync.cancel();
   await db.sync(url);
 
@@ -290,12 +217,12 @@ for (const [description, prepare] of Object.entries(LOGOUTS_DURING_PARTITION)) {
 
     const during = await verify(db, url, { repair: true });
     assert.ok(during.missingOnRemote.includes('single-copy'));
-    assert.ok((await listPending()).includes('single-copy'));
+    if (hasExtensions) assert.ok((await listPending()).includes('single-copy'));
 
     database.onRequest = null;
     database.staleNode = null;
     assert.deepEqual((await verify(db, url, { repair: true })).missingOnRemote, []);
-    assert.deepEqual(await listPending(), []);
+    await assertPending(db, url, []);
     assert.ok(!database.localDocs.has('_local/fast-sync-quorum'));
   });
 }
@@ -312,22 +239,6 @@ test('confirming a loss does not send IDs that the app disguises', TIMEOUT, asyn
   await db.replicate.to(remote);
 
   assert.equal(couch.countRequests(/_bulk_get/), 0);
-});
-
-test('a live sync keeps an upload pending while its response is 202', TIMEOUT, async (t) => {
-  const { couch, db, url } = await setupSyncedDevice(t, withWasm);
-  const action = { name: 'accepted', after: (response) => ({ ...response, status: 202 }) };
-  const fault = couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action });
-  const sync = db.sync(url, LIVE);
-
-  await db.put({ _id: 'single-copy' });
-  await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
-  await sleep(60_000);
-  assert.equal(sync.fastSync.status.pendingUploads, 1);
-
-  fault.remove();
-  await waitForEvent(sync, 'status', (status) => status.pendingUploads === 0);
-  sync.cancel();
 });
 
 test('a live sync checkpoints a pulled document without a delay', TIMEOUT, async (t) => {

@@ -4,10 +4,11 @@
 import { createHook } from 'node:async_hooks';
 import { createRequire } from 'node:module';
 import { basename, dirname } from 'node:path';
+import { COMMONJS_PATH } from '../dist.mjs';
 
 const require = createRequire(import.meta.url);
 const PouchDB = require('pouchdb');
-const pluginPath = require.resolve('../../../dist/index.cjs');
+const pluginPath = require.resolve(COMMONJS_PATH);
 
 /** @type {string[]} */
 const timers = [];

@@ -4,6 +4,7 @@
 //   node sync-in-environment.mjs URL ENVIRONMENT...
 
 import { createRequire } from 'node:module';
+import { importPlugin } from '../dist.mjs';
 
 const require = createRequire(import.meta.url);
 
@@ -62,7 +63,7 @@ const [url, ...environments] = process.argv.slice(2);
 
 const PouchDB = require('pouchdb').plugin(require('pouchdb-adapter-memory'));
 for (const name of environments) ENVIRONMENTS[name]();
-const { default: fastSync } = await import('../../../dist/index.js');
+const { default: fastSync } = await importPlugin();
 PouchDB.plugin(fastSync);
 
 const db = new PouchDB('child', { adapter: 'memory' });
