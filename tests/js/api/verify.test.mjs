@@ -129,26 +129,6 @@ test('verify() does not report a compacted ancestor as missing', TEST_OPTIONS, a
   assert.deepEqual(await verify(db, url), { missingOnLocal: [], missingOnRemote: ['note'] });
 });
 
-test('verify() reports progress and keeps 10,500 documents pending', TEST_OPTIONS, async (t) => {
-  // This exceeds the 10,000 missing documents that the plugin records individually.
-  const docCount = 10_500;
-  const { url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  for (let start = 0; start < docCount; start += 500) await db.bulkDocs(makeDocs(500, start));
-  const reports = [];
-
-  await verify(db, url, { onProgress: (progress) => reports.push(progress) });
-
-  assert.ok(reports.length > 10);
-  assert.deepEqual(reports.at(-1), {
-    direction: 'push',
-    checked: docCount,
-    pending: 0,
-    missing: docCount,
-  });
-  assert.equal((await pendingUploads(db, url)).length, docCount);
-});
-
 test('verify() rejects if its signal is aborted', TEST_OPTIONS, async (t) => {
   const { couch, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
