@@ -6,8 +6,6 @@
  */
 const LAYERS = [
   ['index', 'api'],
-  ['extensions/tabs'],
-  ['extensions/status'],
   ['extensions'],
   ['replication'],
   ['pipeline'],
@@ -56,6 +54,24 @@ export default {
       severity: 'error',
       from: {},
       to: { couldNotResolve: true },
+    },
+    {
+      name: 'core-without-extensions',
+      comment: 'The core knows no feature. An extension reaches it through js/pipeline/hooks.ts.',
+      severity: 'error',
+      // The package also exports `pendingUploads()` and `verify()`, which no replication calls.
+      from: {
+        path: '^js/',
+        pathNot: '^js/(extensions/|index\\.ts$|api/(extensions|verify)\\.ts$)',
+      },
+      to: { path: '^js/extensions/' },
+    },
+    {
+      name: 'independent-extensions',
+      comment: 'Only the status may use pending uploads, and only tabs may use the status.',
+      severity: 'error',
+      from: { path: '^js/extensions/([^/]+)/', pathNot: '^js/extensions/(status|tabs)/' },
+      to: { path: '^js/extensions/', pathNot: '^js/extensions/$1/' },
     },
     {
       name: 'independent-databases',

@@ -3,16 +3,17 @@
 // Usage: npm test [-- SUITE_OR_GROUP_OR_FILE...]
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { basename, join, resolve } from 'node:path';
+import { basename, join, relative, resolve } from 'node:path';
 import pMap from 'p-map';
 import { findBrowser, missingBrowserMessage } from './lib/browsers.mjs';
 import { build } from './lib/build.mjs';
+import { bundleWithoutExtensions } from './lib/bundle.mjs';
 import {
   CouchDBUnavailableError,
   installCouchDB,
   startCouchDB,
 } from '../tools/servers/couchdb.mjs';
-import { writeFileIfChanged } from './lib/files.mjs';
+import { listFiles, writeFileIfChanged } from './lib/files.mjs';
 import { CliError, printBold, root, runScript } from './lib/run.mjs';
 import { ensureRust } from './lib/setup.mjs';
 import { shareProcesses } from './lib/test-processes.mjs';
@@ -33,16 +34,22 @@ const BROWSER_CONCURRENCY = CONCURRENCY / 2;
 /** The same limit for the `js` suite. Tests in virtual time never wait, so each needs a core. */
 const JS_CONCURRENCY = Math.min(availableParallelism(), MAX_CONCURRENCY);
 
+/**
+ * The time limit of a test in the extended suites, which may install packages or run thousands of
+ * cases. It is below the watchdog's limit. tests/support/time-limit.mjs has that of other tests.
+ */
+const EXTENDED_TEST_TIMEOUT_MS = 480_000;
+
 const PRELOAD_URL = new URL('../tests/support/preload.mjs', import.meta.url);
 
-const JS_FILES = listTests(
-  'js/faults',
-  'js/load',
-  'js/parity',
-  'js/replication',
-  'js/support',
-  'js/unit',
+const JS_FILES = listFiles([join(root, 'tests', 'js')], '.test.mjs').map((file) =>
+  relative(root, file),
 );
+
+/** The tests that have to pass without any extension. */
+const CORE_FILES = listTests('js/parity', 'js/restores');
+
+const CORE_DIST_DIR = join(root, 'target', 'core-dist');
 
 const CHROMIUM_FILES = listTests('browser', 'browser/chromium');
 
@@ -100,6 +107,15 @@ const SUITES = {
     executable: process.execPath,
     args: ['tests/support/chaos/cli.mjs', '--from=11', '--to=200'],
   }),
+  async core() {
+    await bundleWithoutExtensions(CORE_DIST_DIR);
+    return nodeTest(CORE_FILES, { FAST_SYNC_CORE_DIST: CORE_DIST_DIR });
+  },
+  async 'core-chaos'() {
+    await bundleWithoutExtensions(CORE_DIST_DIR);
+    const args = ['--from=1', '--to=200', `--dist=${CORE_DIST_DIR}`, '--core'];
+    return { executable: process.execPath, args: ['tests/support/chaos/cli.mjs', ...args] };
+  },
   async property() {
     const files = [...JS_FILES, ...COUCHDB_FILES].filter(hasPropertyTests);
     const env = { FC_SEED: process.env.FC_SEED ?? '2', FC_SCALE: process.env.FC_SCALE ?? '6' };
@@ -211,7 +227,8 @@ async function runSuite(suite, signal) {
   try {
     const command = isTestFile(suite) ? nodeTest([suite]) : await SUITES[suite]();
     signal.throwIfAborted();
-    const { hasPassed, output, report } = await runAndReport(command, signal);
+    const env = { ...getTimeLimitEnv(suite), ...command.env };
+    const { hasPassed, output, report } = await runAndReport({ ...command, env }, signal);
     writeFileIfChanged(join(LOG_DIR, `${basename(suite)}.log`), output);
     if (!hasPassed) return { status: 'FAILED', details: (report?.details ?? output).trim() };
     const seconds = Math.round(process.uptime() - startSeconds);
@@ -223,6 +240,16 @@ async function runSuite(suite, signal) {
     if (!isUnavailable) throw error;
     return { status: process.env.CI ? 'FAILED' : 'SKIPPED', details: error.message };
   }
+}
+
+/**
+ * @param {string} suite A single file gets the longer limit, unless the `js` suite has it.
+ * @returns {Record<string, string>}
+ */
+function getTimeLimitEnv(suite) {
+  const isJsFile = isQuick(suite) && JS_FILES.includes(relative(root, resolve(root, suite)));
+  if (DEFAULT_SUITES.includes(suite) || isJsFile) return {};
+  return { TEST_TIMEOUT_MS: process.env.TEST_TIMEOUT_MS ?? String(EXTENDED_TEST_TIMEOUT_MS) };
 }
 
 /**

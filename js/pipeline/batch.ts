@@ -5,6 +5,7 @@ import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
 import type { FetchJob, FetchResult, Undelivered } from '../databases/common/downloader.js';
 import type { FailureRun } from '../databases/common/failure-run.js';
+import type { WriteResult } from '../databases/common/transfer.js';
 import type { Database } from '../databases/database.js';
 import { isPermanent } from '../http/error-classes.js';
 import { yieldToEventLoop } from '../platform/environment.js';
@@ -29,7 +30,6 @@ import { findDeletions } from './deletions.js';
 import type { BatchInfo } from './hooks.js';
 import type { Stages } from './stages.js';
 import { forEachPart, type Transfer, type WriteOptions } from './transfer.js';
-import type { WriteResult } from './writer.js';
 
 export interface BatchParams extends BatchInfo {
   diff: Promise<DiffResult>;

@@ -13,6 +13,7 @@ import {
   mergeResults,
 } from '../databases/common/downloader.js';
 import { maxBufferBytesOf } from '../databases/common/read-sizer.js';
+import type { WriteResult } from '../databases/common/transfer.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
@@ -23,7 +24,6 @@ import { findDeletions } from './deletions.js';
 import type { Stages } from './stages.js';
 import { forEachPart, Transfer } from './transfer.js';
 import type { DeferredDocument, WaitingDocuments } from './waiting-documents.js';
-import type { WriteResult } from './writer.js';
 
 /** The documents that share a diff. The link is idle for a round trip between two rounds. */
 const MAX_ROUND_DOCS = 500;

@@ -6,10 +6,9 @@
 // called after the attempt has ended, because what they report has happened nevertheless.
 import type { ChangesPage } from '../databases/common/changes-reader.js';
 import type { DownloadEvent } from '../databases/common/downloader.js';
-import type { SendUpload } from '../databases/common/transfer.js';
+import type { SendUpload, WriteResult } from '../databases/common/transfer.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
-import type { WriteResult } from './writer.js';
 
 type Done = Promise<void> | void;
 

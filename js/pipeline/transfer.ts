@@ -10,7 +10,7 @@ import type {
   Refresh,
   RefreshOptions,
 } from '../databases/common/downloader.js';
-import type { SendUpload, WriteRequest } from '../databases/common/transfer.js';
+import type { SendUpload, WriteRequest, WriteResult } from '../databases/common/transfer.js';
 import { isRemote } from '../databases/remote-database.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
@@ -18,7 +18,7 @@ import type { Change, Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
 import { createChildController, throwIfAborted } from '../util/async.js';
 import type { TransferContext } from './context.js';
 import type { Stages } from './stages.js';
-import type { WriteCallbacks, WriteResult } from './writer.js';
+import type { WriteCallbacks } from './writer.js';
 
 /** These only apply to a local source. */
 export interface FetchOptions extends Pick<RefreshOptions, 'startSeq' | 'onReplaced'> {

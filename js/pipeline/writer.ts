@@ -1,9 +1,9 @@
 // Writes documents to the target with `new_edits: false`, which keeps their revisions and
 // histories.
 import {
-  type Sample,
   type WriteFunction,
   type WriteRequest,
+  type WriteResult,
   WriteTally,
 } from '../databases/common/transfer.js';
 import type { Method } from '../pouchdb-internals/members.js';
@@ -14,18 +14,6 @@ import type { BulkDocsResult, Doc, LackingFiles, RevisionRef } from '../protocol
 import { whenSettled } from '../util/async.js';
 import { isPlainObject } from '../util/clone.js';
 import type { TransferContext } from './context.js';
-
-export interface WriteResult {
-  /** The documents that the target has written or rejected. */
-  docs: Doc[];
-  /** The result of `bulkDocs`. A document with an error in it was not written. */
-  results: BulkDocsResult[];
-  /** If set, the write has ended early, and `docs` may be incomplete. */
-  fatalError: unknown;
-  samples: Sample[];
-  /** Revisions that were rejected, but that the target turned out to have already. */
-  present?: RevisionRef[];
-}
 
 /** The result repeats their news. */
 export interface WriteCallbacks {

@@ -3,13 +3,14 @@
 import { throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import { RestartRequiredError } from '../core/restarts.js';
+import type { WriteResult } from '../databases/common/transfer.js';
 import { isRemote } from '../databases/remote-database.js';
 import type { Batch } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
 import type { Advance } from '../pipeline/hooks.js';
 import type { Pipeline } from '../pipeline/pipeline.js';
 import type { WaitingDocuments } from '../pipeline/waiting-documents.js';
-import { copyIfPlain, failedWrite, type WriteResult } from '../pipeline/writer.js';
+import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
 import { isLive } from '../pouchdb-internals/members.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { seqNumber } from '../protocol/sequences.js';

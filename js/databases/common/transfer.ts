@@ -47,6 +47,18 @@ export interface WriteRequest {
   readAncestor?: (revision: RevisionRef) => Promise<Doc | undefined>;
 }
 
+export interface WriteResult {
+  /** The documents that the target has written or rejected. */
+  docs: Doc[];
+  /** The result of `bulkDocs`. A document with an error in it was not written. */
+  results: BulkDocsResult[];
+  /** If set, the write has ended early, and `docs` may be incomplete. */
+  fatalError: unknown;
+  samples: Sample[];
+  /** Revisions that were rejected, but that the target turned out to have already. */
+  present?: RevisionRef[];
+}
+
 /** Writes the unsent documents of a tally. Rejects if that ends early. */
 export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<void>;
 

@@ -1,8 +1,8 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
 import { isDenial } from '../../core/errors.js';
+import type { WriteResult } from '../../databases/common/transfer.js';
 import { confirmLoss } from '../../databases/server-checks.js';
-import type { WriteResult } from '../../pipeline/writer.js';
 import type { FeedOptions } from '../../protocol/changes.js';
 import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { isDesignDocId } from '../../protocol/paths.js';
