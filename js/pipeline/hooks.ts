@@ -100,6 +100,8 @@ export type HookEvent =
   | DownloadEvent
   /** Revisions are known that the target lacks. */
   | { type: 'transferring' }
+  /** Such a transfer has ended, and no `paused` follows. */
+  | { type: 'transferEnded' }
   /** One response of the target has confirmed these revisions. */
   | { type: 'written'; revisions: RevisionRef[] }
   /** The number of changes that are left has changed without a batch. */

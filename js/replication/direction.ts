@@ -142,7 +142,7 @@ export class Direction {
       startPushNow: () => this.feedDeferral?.end(),
     };
     const attached = extensions.flatMap((extension) => extension.attach(view) ?? []);
-    this.#context = { ...context, hooks: new HookList([known.recordPulls(context), ...attached]) };
+    this.#context = { ...context, hooks: new HookList([known.attach(context), ...attached]) };
   }
 
   /** Emits the last event: at once as in PouchDB, unless local writes are pending. */

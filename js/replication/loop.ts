@@ -109,9 +109,8 @@ export class Loop {
     }
 
     this.#enter('completing');
-    await this.#direction.group.repeatLostPush(hooks, signal);
-    throwIfAborted(signal);
     events.reportIdle();
+    await this.#direction.group.repeatLostPush(hooks, signal);
     throwIfAborted(signal);
     await hooks.run((each) => each.beforeComplete?.());
   }
@@ -196,8 +195,19 @@ export class Loop {
     const stableSeq = await this.#scheduleCheckpoint(seq);
     await this.#advance({ changes: [], seq: stableSeq, isCaughtUp: false });
     this.#reportIdlePush();
+    if (!this.#hasReachedEnd) return;
+    await this.#confirmLastEchoes();
     // A backlog may end with changes that are filtered out.
-    if (this.#hasReachedEnd) await this.#context.hooks.run((each) => each.afterCatchUp?.());
+    await this.#context.hooks.run((each) => each.afterCatchUp?.());
+  }
+
+  /** The longer an echo waits for its checkpoint, the likelier it is to be uploaded after a purge. */
+  async #confirmLastEchoes(): Promise<void> {
+    const { echoes } = this.#unconfirmed;
+    if (!echoes || echoes.isEmpty || echoes.expectsMore) return;
+    // The changes of one write arrive one by one, and should share a checkpoint.
+    const hasReadAll = seqNumber(this.#position) >= (await this.#context.source.updateSeq());
+    if (hasReadAll) void awaitLater(this.#checkpointer.flushEchoes());
   }
 
   #reportIdlePush(): void {

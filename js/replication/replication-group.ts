@@ -17,7 +17,7 @@ import {
 } from '../pouchdb-internals/members.js';
 import { computeReplicationId } from '../pouchdb-internals/replication-id.js';
 import { isRelativeSeq } from '../protocol/sequences.js';
-import { createDeferred, onAbort, whenSettled } from '../util/async.js';
+import { createDeferred, onAbort, throwIfAborted, whenSettled } from '../util/async.js';
 import { redactedUrl } from '../util/url.js';
 import type { Group } from './direction.js';
 import type { Replication } from './emitters.js';
@@ -90,8 +90,6 @@ class ReplicationGroup {
   readonly #runningDirections: Set<CallDirection>;
   /** The directions that have started, and have not got to their last event. */
   #unendedCount = 0;
-  /** The number of restores that were known when the push completed, if it has. */
-  #restoreCountAtPush = Infinity;
   #stopWatchingConnectivity: (() => void) | undefined;
 
   constructor(params: StartParams, databases: [OpenDatabase, OpenDatabase], log: Log) {
@@ -211,16 +209,19 @@ class ReplicationGroup {
       this.#replicators.get(direction)?.wakeUp(isNewNetwork);
   }
 
-  /** A completed push cannot restart, so a pull that has noticed a restore since then repeats it. */
+  /** A completed push cannot restart, so the pull repeats it if the server may have lost it. */
   async #repeatLostPush(pullHooks: HookList, signal: AbortSignal): Promise<void> {
     const { repeat } = this.#params;
-    if (!repeat || !this.#push || this.#known.restoreCount <= this.#restoreCountAtPush) return;
     // `now` selects nothing from before the call, and a later `now` would skip the edits since.
-    if (isRelativeSeq(this.#push.options.since)) return;
+    if (!repeat || !this.#push || isRelativeSeq(this.#push.options.since)) return;
+    if (!(await this.#known.mayHaveLostPush())) return;
+    throwIfAborted(signal);
     pullHooks.notify({ type: 'transferring' });
     const push = repeat(this.#push);
     onAbort(signal, () => push.cancel());
     await push;
+    throwIfAborted(signal);
+    pullHooks.notify({ type: 'transferEnded' });
   }
 
   #onStopped(direction: CallDirection): void {
@@ -234,8 +235,7 @@ class ReplicationGroup {
   /** The direction that ends last waits for the local writes of both. */
   #beforeEnd(direction: CallDirection, outcome: Outcome): Promise<void> | undefined {
     const hasCompleted = outcome.event === 'complete' && outcome.value.status === 'complete';
-    if (hasCompleted && direction === this.#push)
-      this.#restoreCountAtPush = this.#known.restoreCount;
+    if (hasCompleted && direction === this.#push) this.#known.recordPushComplete();
     this.#unendedCount -= 1;
     if (this.#unendedCount > 0) return undefined;
     const locals = this.#databases.filter(isLocal);

@@ -2,7 +2,7 @@
 //! A failure may have another cause, but avoiding a method only costs time.
 //!
 //! This only covers each [`Method`] that has a fallback. The host remembers the optimizations that
-//! it chooses itself, such as compressed uploads, in `js/databases/couch/server/capabilities.ts`.
+//! it chooses itself, such as large feed pages, in `js/databases/couch/server/capabilities.ts`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-// Tests several tabs that run the same replication (see js/replication/tabs/catch-up-lock.ts). Each tab
+// Tests several tabs that run the same replication (see js/extensions/tabs/catch-up-lock.ts). Each tab
 // logs in as another user, so that the server can tell their requests apart.
 
 import assert from 'node:assert/strict';

@@ -111,6 +111,8 @@ function forwardEvent(event: HookEvent, reporter: StatusReporter): void {
       return reporter.onPresent(event.revisions);
     case 'transferring':
       return reporter.onTransferStarted();
+    case 'transferEnded':
+      return reporter.onTransferEnded();
     case 'requestsFailing':
       return reporter.setFailing(event.error);
     case 'documentFailing':

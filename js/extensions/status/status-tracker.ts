@@ -39,6 +39,8 @@ export interface StatusReporter {
   readonly meter: ProgressMeter;
   /** Call this as soon as revisions are known that the target lacks. */
   onTransferStarted(): void;
+  /** Call this after a transfer that no `paused` event follows. */
+  onTransferEnded(): void;
   /** Call this for each response which shows that the target has these revisions. */
   onPresent(revisions: RevisionRef[]): void;
   /** Call this after changes that needed no work, which no `paused` follows. */
@@ -159,6 +161,7 @@ export class StatusTracker {
     return {
       meter: direction.meter,
       onTransferStarted: () => this.#setState(direction, 'syncing'),
+      onTransferEnded: () => this.#onCaughtUp(direction),
       onPresent: (revisions) => {
         if (direction.isPush && !this.hasEnded) this.#counter?.subtract(revisions);
       },

@@ -9,6 +9,7 @@
 // checkpoint after reaching it. Any backup then has that position, or lacks that checkpoint.
 import { RestartRequiredError } from '../../core/restarts.js';
 import type { Database } from '../../databases/database.js';
+import { serverOf } from '../../databases/open.js';
 import { formatSeq } from '../../protocol/sequences.js';
 import type { Seq } from '../../protocol/types.js';
 import { onAbort } from '../../util/async.js';
@@ -27,7 +28,7 @@ export class FeedGuard {
   #latestPosition: string | undefined;
   /** The number of failures before the first unconfirmed position, if there is such a position. */
   #earlierFailureCount: number | undefined;
-  /** The requests that are aborted at the end of the attempt do not count. */
+  /** The planned route aborts its requests at the end of the attempt, and those do not count. */
   #finalFailureCount: number | undefined;
   #needsEarlyCheckpoint: boolean;
   #isBacklogConfirmed = false;
@@ -37,7 +38,7 @@ export class FeedGuard {
     this.#needsEarlyCheckpoint =
       previous !== undefined && (previous.isInDoubt || previous.#needsEarlyCheckpoint);
     onAbort(signal, () => {
-      this.#finalFailureCount = this.#failureCount;
+      if (serverOf(source)) this.#finalFailureCount = this.#failureCount;
     });
   }
 

@@ -66,7 +66,6 @@ export class Echoes implements PullHints {
   readonly #postponed: RevisionRef[] = [];
   /** Where the server's feed starts to list them, if that is known. */
   #since: Seq | undefined;
-  /** The latest one was from the middle of a backlog. */
   #expectsMore = false;
 
   constructor(options: EchoesOptions) {
@@ -79,6 +78,11 @@ export class Echoes implements PullHints {
   /** Whether no revision has yet to be looked up. */
   get isEmpty(): boolean {
     return this.#postponed.length === 0;
+  }
+
+  /** Whether the latest echo was from the middle of a backlog. */
+  get expectsMore(): boolean {
+    return this.#expectsMore;
   }
 
   get includesEarlierPulls(): boolean {

@@ -7,7 +7,8 @@ import { builtinReadSize } from '../../core/options.js';
 import type { Database } from '../../databases/database.js';
 import { isRemote } from '../../databases/remote-database.js';
 import type { TransferContext } from '../../pipeline/context.js';
-import type { HookList, Hooks } from '../../pipeline/hooks.js';
+import type { HookList, Hooks, Start } from '../../pipeline/hooks.js';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
 import { type CheckpointDoc, findSharedEntry, isEarlier } from '../../protocol/checkpoint.js';
 import { type DiffFunction, otherLeavesOfConflicts } from '../../protocol/diff-result.js';
 import { revisionOf } from '../../protocol/revisions.js';
@@ -36,40 +37,26 @@ export class KnownRevisions {
   readonly #pulled: PulledRevisions | undefined;
   /** By target. They outlive attempts. */
   readonly #detectors = new WeakMap<Database, RestoreDetector>();
-  #restoreCount = 0;
+  /** The replication ID of the push, if that keeps a checkpoint in both databases. */
+  #pushCheckpointId: string | undefined;
+  /** What has happened since the push has completed, if it has. */
+  #sincePush: { hasRetried: boolean; hasSeenRestore: boolean } | undefined;
+  #isPushLost = false;
 
   constructor(pair: ServerPair | undefined) {
     this.#pair = pair;
     this.#pulled = pair && PulledRevisions.of(keyOf(pair));
   }
 
-  /** How often the server has seemed to be restored. */
-  get restoreCount(): number {
-    return this.#restoreCount;
-  }
-
-  /** Returns the hooks with which one attempt records what it pulls. */
-  recordPulls({ source, options }: TransferContext): Hooks {
-    const pulled = this.#pulled;
-    if (!pulled || !source.isRemote) return {};
-    const isFiltered = scopeOf(options) !== UNFILTERED_SCOPE || Boolean(options.query_params);
-    let page: PulledPage = { since: undefined, updateSeq: undefined, isLast: false };
-    let position: Seq = 0;
-    let checkpointId: string | undefined;
-    const add = (revisions: RevisionRef[]) => pulled.add(revisions, page, checkpointId);
+  /** Returns the hooks with which this object follows a new attempt. */
+  attach({ source, options }: Pick<TransferContext, 'source' | 'options'>): Hooks {
+    if (this.#sincePush) this.#sincePush.hasRetried = true;
+    if (!this.#pulled) return {};
+    if (source.isRemote) return recordPulls(this.#pulled, options);
     return {
-      afterStart({ since, replicationId }) {
-        position = since;
-        if ((options.checkpoint ?? true) === true) checkpointId = replicationId;
+      afterStart: (start) => {
+        this.#pushCheckpointId = checkpointIdOf(start, options);
       },
-      beforeBatch({ origin, page: { lastSeq, pending } }) {
-        if (origin !== 'feed') return;
-        const updateSeq = seqNumber(lastSeq) + (pending ?? 0);
-        page = { since: isFiltered ? undefined : position, updateSeq, isLast: pending === 0 };
-        position = lastSeq;
-      },
-      afterDiff: (changes, diff) => add(otherLeavesOfConflicts(changes, diff)),
-      beforeWrite: (docs) => add(docs.map(revisionOf)),
     };
   }
 
@@ -92,24 +79,27 @@ export class KnownRevisions {
    * Whether the server still has the checkpoint of the latest pull. If not, it has probably lost
    * revisions, which should be uploaded before the edits that may depend on them. Never rejects.
    */
-  async hasPullCheckpoint(): Promise<boolean> {
-    const checkpointId = this.#pulled?.checkpointId;
-    if (!this.#pair || !checkpointId) return false;
-    const { local, remote } = this.#pair;
-    try {
-      await waitForFinalCheckpoint(checkpointId);
-      const localDoc: CheckpointDoc = await local.getCheckpoint(checkpointId);
-      const sharedEntry = findSharedEntry(await remote.getCheckpoint(checkpointId), localDoc);
-      return sharedEntry !== undefined && !isEarlier(sharedEntry, localDoc);
-    } catch (error) {
-      remote.log.debug('Checking an earlier pull failed', error);
-      return false;
-    }
+  hasPullCheckpoint(): Promise<boolean> {
+    return this.#hasCheckpoint(this.#pulled?.checkpointId);
+  }
+
+  recordPushComplete(): void {
+    if (this.#pair) this.#sincePush = { hasRetried: false, hasSeenRestore: false };
+  }
+
+  /** Whether the server may have lost a completed push, which cannot notice that. Never rejects. */
+  async mayHaveLostPush(): Promise<boolean> {
+    const { hasRetried = false, hasSeenRestore = false } = this.#sincePush ?? {};
+    const id = this.#pushCheckpointId;
+    // A repeated push that fails may leave a checkpoint, so the answer must not change back.
+    if (hasRetried || hasSeenRestore)
+      this.#isPushLost ||= id ? !(await this.#hasCheckpoint(id)) : hasSeenRestore;
+    return this.#isPushLost;
   }
 
   /**
    * Reacts to a sign that the server was restored. Afterwards, every push compares all its changes
-   * in order, and a `sync` whose push has completed runs it again.
+   * in order. For one that has completed, see {@link mayHaveLostPush}.
    */
   async handleRestore({ isConfirmed, hooks, restartOtherDirection }: RestoreSign): Promise<void> {
     if (!this.#pair) return;
@@ -120,9 +110,55 @@ export class KnownRevisions {
 
   /** The part of {@link handleRestore} for a restore that an extension has found by itself. */
   recordRestore(): void {
-    this.#restoreCount += 1;
+    if (this.#sincePush) this.#sincePush.hasSeenRestore = true;
     this.#pulled?.clear();
   }
+
+  /** Whether the server's checkpoint is as recent as the local one. False if a read fails. */
+  async #hasCheckpoint(id: string | undefined): Promise<boolean> {
+    if (!this.#pair || !id) return false;
+    const { local, remote } = this.#pair;
+    try {
+      await waitForFinalCheckpoint(id);
+      const localDoc: CheckpointDoc = await local.getCheckpoint(id);
+      const sharedEntry = findSharedEntry(await remote.getCheckpoint(id), localDoc);
+      return sharedEntry !== undefined && !isEarlier(sharedEntry, localDoc);
+    } catch (error) {
+      remote.log.debug('Checking an earlier checkpoint failed', error);
+      return false;
+    }
+  }
+}
+
+/** Returns the hooks that add what one attempt pulls. */
+function recordPulls(pulled: PulledRevisions, options: ReplicateOptions): Hooks {
+  const isFiltered = scopeOf(options) !== UNFILTERED_SCOPE || Boolean(options.query_params);
+  let page: PulledPage = { since: undefined, updateSeq: undefined, isLast: false };
+  let position: Seq = 0;
+  let checkpointId: string | undefined;
+  const add = (revisions: RevisionRef[]) => pulled.add(revisions, page, checkpointId);
+  return {
+    afterStart(start) {
+      position = start.since;
+      checkpointId = checkpointIdOf(start, options);
+    },
+    beforeBatch({ origin, page: { lastSeq, pending } }) {
+      if (origin !== 'feed') return;
+      const updateSeq = seqNumber(lastSeq) + (pending ?? 0);
+      page = { since: isFiltered ? undefined : position, updateSeq, isLast: pending === 0 };
+      position = lastSeq;
+    },
+    afterDiff: (changes, diff) => add(otherLeavesOfConflicts(changes, diff)),
+    beforeWrite: (docs) => add(docs.map(revisionOf)),
+  };
+}
+
+/** Returns `undefined` unless both databases keep a checkpoint. */
+function checkpointIdOf(
+  { replicationId }: Start,
+  { checkpoint = true }: ReplicateOptions,
+): string | undefined {
+  return checkpoint === true ? replicationId : undefined;
 }
 
 /** A recreated local database has the same key, but lacks the checkpoint of the earlier pull. */

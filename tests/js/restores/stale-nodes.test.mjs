@@ -109,7 +109,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         await db.sync(url);
         await assertPending(db, url, ['single-copy']);
       }
-      assert.deepEqual((await verify(db, url)).missingOnRemote, ['single-copy']);
+      // Only the upload records show that the node has accepted it without a quorum.
+      if (hasExtensions) assert.deepEqual((await verify(db, url)).missingOnRemote, ['single-copy']);
 
       database.staleNode = null;
       await db.sync(url);

@@ -12,7 +12,7 @@ const EXTRA_REQUESTS_PER_FAILED_CALL = 6;
 const EXTRA_BYTES_FACTOR = 1.5;
 /** The status counts the pending uploads when a push starts, is under way, and has caught up. */
 const STATUS_COUNTS = 3;
-/** `RESTORE_SAMPLE_ROWS` in js/pending/remote-state.ts. */
+/** `RESTORE_SAMPLE_ROWS` in js/extensions/pending/remote-state.ts. */
 const RESTORE_SAMPLE_ROWS = 100;
 
 /** Those of a count that only reads the latest edit. */

@@ -8,7 +8,7 @@ import { RevisionSet } from '../../../../js/protocol/revision-set.js';
 const row = (id, ...revs) => ({ id, leaves: revs.map((rev) => ({ id, rev })) });
 
 test('a document that the option `first` writes before its diff counts once', () => {
-  const progress = new ProgressMeter();
+  const progress = new ProgressMeter(() => {});
   const rows = [row('recent', '1-a'), row('note', '1-a')];
   progress.startBatch(rows, 0);
 
@@ -19,16 +19,16 @@ test('a document that the option `first` writes before its diff counts once', ()
 });
 
 test('a document of a later batch does not count for the current one', () => {
-  const progress = new ProgressMeter();
+  const progress = new ProgressMeter(() => {});
   progress.startBatch([row('note', '1-a')], 1);
 
   progress.recordWritten([{ id: 'recent', rev: '1-a' }]);
 
-  assert.equal(progress.processedChanges, 0);
+  assert.equal(progress.estimate().pendingChanges, 2);
 });
 
 test('a held document that reads its file again does not hide a waiting note', () => {
-  const progress = new ProgressMeter();
+  const progress = new ProgressMeter(() => {});
   const ids = ['album', 'note'];
   progress.startBatch([row('album', '1-a'), row('note', '1-a')], 0);
   progress.finishBatch(ids, new Set(ids), new Set(['album']));

@@ -1,7 +1,7 @@
 // Tests the limit on consecutive restarts. The plugin is loaded from its source files, because the
 // package does not export the error that causes a restart.
 
-import { RestartRequiredError } from '../../../js/core/restarts.js';
+import { RestartRequiredError } from '../../../../js/core/restarts.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fastSync from '../../../../js/index.js';
