@@ -70,8 +70,20 @@ export default {
       name: 'independent-extensions',
       comment: 'Only the status may use pending uploads, and only tabs may use the status.',
       severity: 'error',
-      from: { path: '^js/extensions/([^/]+)/', pathNot: '^js/extensions/(status|tabs)/' },
-      to: { path: '^js/extensions/', pathNot: '^js/extensions/$1/' },
+      from: { path: '^js/extensions/([^/]+)/' },
+      to: { path: '^js/extensions/', pathNot: '^js/extensions/($1|pending|status)/' },
+    },
+    {
+      name: 'pending-only-for-status',
+      severity: 'error',
+      from: { path: '^js/extensions/', pathNot: '^js/extensions/(pending|status)/' },
+      to: { path: '^js/extensions/pending/' },
+    },
+    {
+      name: 'status-only-for-tabs',
+      severity: 'error',
+      from: { path: '^js/extensions/', pathNot: '^js/extensions/(status|tabs)/' },
+      to: { path: '^js/extensions/status/' },
     },
     {
       name: 'independent-databases',

@@ -5,7 +5,6 @@ import { StatsCollector } from '../core/stats.js';
 import { LocalDatabase } from '../databases/local/local-database.js';
 import { type OpenDatabase, withDatabase } from '../databases/open.js';
 import { isRemote } from '../databases/remote-database.js';
-import { hasWriteQuorum } from '../databases/server-checks.js';
 import { compressionHooksOf } from '../extensions/compression/index.js';
 import {
   assertLocal,
@@ -15,6 +14,7 @@ import {
 } from '../extensions/pending/find-pending.js';
 import { compareLeaves, type ComparisonParams } from '../extensions/pending/leaf-comparison.js';
 import { RemoteState } from '../extensions/pending/remote-state.js';
+import { hasWriteQuorum } from '../extensions/pending/write-quorum.js';
 import {
   type DatabaseArgument,
   type DatabaseOptions,

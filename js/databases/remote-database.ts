@@ -1,11 +1,9 @@
-// What a server has on either route, for the checks whether it has lost or dropped revisions, or
-// lacks a quorum. See server-checks.ts.
+// What a server has on either route, for the checks whether it has lost revisions
+// (server-checks.ts), or lacks a quorum.
 import type { Liveness } from '../http/liveness.js';
 import type { PageParams } from '../protocol/changes.js';
-import type { RevisionSet } from '../protocol/revision-set.js';
 import type {
   DatabaseInfo,
-  Doc,
   NewDoc,
   RevisionRef,
   RevsDiff,
@@ -45,9 +43,6 @@ export interface RemoteDatabase extends Database {
 
   /** Compares revisions with one request, without retries. */
   revsDiff(request: RevsDiffRequest): Promise<RevsDiff>;
-
-  /** Returns which of these documents the app's own `bulkDocs` has accepted, but not written. */
-  findDropped(docs: Doc[]): Promise<RevisionSet>;
 
   /**
    * Requests rows with all leaves, without a filter or retries. The result is not validated.

@@ -1,4 +1,4 @@
-// Finds out whether a server has lost revisions that it has had, or lacks a write quorum.
+// Finds out whether a server has lost revisions that it has had.
 //
 // A cluster answers `_revs_diff` from whichever replica is first (fabric_doc_missing_revs), and that
 // one may lag. A read with `latest=true` waits for all replicas (fabric_doc_open_revs). So a
@@ -7,7 +7,6 @@
 // Only CouchDB gets that read. In PouchDB, `latest` throws an uncatchable error for a revision that
 // a document lacks (pouchdb-merge), which ends the process of express-pouchdb.
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
-import { isThrottled, mayBeOutage } from '../http/error-classes.js';
 import { isBulkGetResult, matchByDocument } from '../protocol/bulk-get-results.js';
 import { parseChangesResponse } from '../protocol/changes.js';
 import { purgeCountOf } from '../protocol/database-info.js';
@@ -26,12 +25,6 @@ const LISTING = 'Confirming pulled revisions';
 
 /** Limits the rows for each revision. The feed has others too, and mixes shards in any order. */
 const MAX_ROWS_PER_REVISION = 2;
-
-/** Deleting a `_local` document that does not exist needs a quorum, and changes nothing. */
-const PROBE_DOCS = [{ _id: '_local/fast-sync-quorum', _deleted: true }];
-
-/** Probes are sent in parallel, so that a load balancer spreads them over its nodes. */
-const PROBES_PER_REPLICA = 2;
 
 /** `purgedOrLost`: every replica lacks a revision, but the database has had purges. */
 export type Loss = 'none' | 'purgedOrLost' | 'lost';
@@ -144,36 +137,4 @@ export async function findUnlisted(
     rowsLeft -= limit;
   }
   return unlisted.list();
-}
-
-/**
- * Sends writes, and returns false if the status of one is 202. A server that rejects them does not
- * reveal a missing quorum.
- *
- * A cluster node that cannot reach the others still accepts writes, and then holds their only copy.
- * It responds with 202 instead of 201, but in CouchDB 3.3 not to writes with `new_edits: false`.
- * See https://docs.couchdb.org/en/stable/cluster/theory.html
- *
- * @param signal - Ends retries.
- * @throws if a request keeps failing in a way that may be temporary.
- */
-export async function hasWriteQuorum(
-  database: RemoteDatabase,
-  signal: AbortSignal,
-): Promise<boolean> {
-  const info = await database.info().catch(database.log.ignoreFailureOf('Counting the replicas'));
-  const replicaCount = info?.cluster?.n ?? 1;
-  const probeCount = replicaCount > 1 ? replicaCount * PROBES_PER_REPLICA : 1;
-  const missesBefore = database.quorumMissCount;
-  await Promise.all(Array.from({ length: probeCount }, () => probe(database, signal)));
-  return database.quorumMissCount === missesBefore;
-}
-
-async function probe(database: RemoteDatabase, signal: AbortSignal): Promise<void> {
-  const send = () => database.probeQuorum(PROBE_DOCS);
-  try {
-    await database.withRetries(send, { kind: 'diff', signal });
-  } catch (error) {
-    if (mayBeOutage(error) || isThrottled(error)) throw error;
-  }
 }

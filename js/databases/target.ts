@@ -4,7 +4,7 @@ import type { Method } from '../pouchdb-internals/members.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
 import type { LackingFiles, RevisionRef } from '../protocol/types.js';
 import type { CheckpointDatabase } from './checkpoint-database.js';
-import type { TransferSettings, WriteFunction, WriteRequest } from './common/transfer.js';
+import type { TransferSettings, WriteFunction, WriteRequest } from './common/write.js';
 
 export interface Target extends CheckpointDatabase {
   /** The app's own `revsDiff` may exclude documents, so it has to see every change. */

@@ -5,7 +5,7 @@ import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
 import type { FetchJob, FetchResult, Undelivered } from '../databases/common/downloader.js';
 import type { FailureRun } from '../databases/common/failure-run.js';
-import type { WriteResult } from '../databases/common/transfer.js';
+import type { WriteResult } from '../databases/common/write.js';
 import type { Database } from '../databases/database.js';
 import { isPermanent } from '../http/error-classes.js';
 import { yieldToEventLoop } from '../platform/environment.js';
@@ -29,7 +29,7 @@ import type { TransferContext } from './context.js';
 import { findDeletions } from './deletions.js';
 import type { BatchInfo } from './hooks.js';
 import type { Stages } from './stages.js';
-import { forEachPart, type Transfer, type WriteOptions } from './transfer.js';
+import { forEachPart, type Transfer, type TransferWriteOptions } from './transfer.js';
 
 export interface BatchParams extends BatchInfo {
   diff: Promise<DiffResult>;
@@ -115,7 +115,7 @@ export class Batch implements BatchInfo {
    */
   async write(
     docs: Doc[],
-    { onConfirmed, onFailed }: Pick<WriteOptions, 'onConfirmed' | 'onFailed'> = {},
+    { onConfirmed, onFailed }: Pick<TransferWriteOptions, 'onConfirmed' | 'onFailed'> = {},
   ): Promise<WriteResult> {
     const { context, stages, transfer, upload } = this.#params;
     const { isAssumed } = await this.#params.diff;

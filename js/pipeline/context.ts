@@ -1,6 +1,6 @@
 // What the stages of a pipeline have in common.
 import type { DownloadContext } from '../databases/common/downloader.js';
-import type { TransferSettings } from '../databases/common/transfer.js';
+import type { TransferSettings } from '../databases/common/write.js';
 import type { Source } from '../databases/source.js';
 import type { Target } from '../databases/target.js';
 import type { HookList } from './hooks.js';

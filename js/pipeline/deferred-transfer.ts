@@ -13,7 +13,7 @@ import {
   mergeResults,
 } from '../databases/common/downloader.js';
 import { maxBufferBytesOf } from '../databases/common/read-sizer.js';
-import type { WriteResult } from '../databases/common/transfer.js';
+import type { WriteResult } from '../databases/common/write.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';

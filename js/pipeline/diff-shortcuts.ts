@@ -31,7 +31,7 @@ export interface DiffHints {
   isTargetEmpty?: boolean;
   /** This replication has run before, between the same two databases. */
   hasRunBefore?: boolean;
-  /** An earlier attempt has failed, so no edit counts as new until the end of the feed. */
+  /** An earlier attempt has failed, so every change is compared until the end of the feed. */
   isRetry?: boolean;
   /** Only for a push from a local database to a server. */
   pulls?: PullHints;
@@ -69,8 +69,8 @@ export class DiffShortcuts {
 
   /** Postpones the changes that were pulled from the target, and returns the others. */
   postponeEchoes(changes: Change[]): Change[] {
-    const { pulls } = this.#hints;
-    if (!pulls || !this.#context.target.canSkipDiff) return changes;
+    const { pulls, isRetry } = this.#hints;
+    if (!pulls || isRetry || !this.#context.target.canSkipDiff) return changes;
     return changes.filter((change) => !pulls.postpone(change));
   }
 

@@ -6,7 +6,7 @@
 // called after the attempt has ended, because what they report has happened nevertheless.
 import type { ChangesPage } from '../databases/common/changes-reader.js';
 import type { DownloadEvent } from '../databases/common/downloader.js';
-import type { SendUpload, WriteResult } from '../databases/common/transfer.js';
+import type { SendUpload, WriteResult } from '../databases/common/write.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
 
@@ -26,7 +26,7 @@ export interface Hooks {
   beforeBatch?(batch: BatchInfo): Done;
   afterDiff?(changes: Change[], diff: DiffResult): Done;
   beforeWrite?(docs: Doc[]): Done;
-  /** A part of a batch was written or has failed. Its `change` event follows. */
+  /** A part of a batch was written or has failed. Its `change` event follows. Not for `beforeFeed`. */
   afterWrite?(result: WriteResult): Done;
   /** A batch is finished, or changes needed none. Their checkpoint is at most scheduled. */
   afterAdvance?(advance: Advance): Done;
@@ -100,8 +100,6 @@ export type HookEvent =
   | DownloadEvent
   /** Revisions are known that the target lacks. */
   | { type: 'transferring' }
-  /** Such a transfer has ended, and no `paused` follows. */
-  | { type: 'transferEnded' }
   /** One response of the target has confirmed these revisions. */
   | { type: 'written'; revisions: RevisionRef[] }
   /** The number of changes that are left has changed without a batch. */

@@ -1,6 +1,7 @@
 // The parts of a pipeline that outlive an attempt, so that the next attempt keeps their state, such
 // as the adapted request sizes.
 import { backoffOf } from '../http/backoff.js';
+import { isLive } from '../pouchdb-internals/members.js';
 import type { DiffFunction } from '../protocol/diff-result.js';
 import type { TransferContext } from './context.js';
 import { WaitingDocuments } from './waiting-documents.js';
@@ -12,17 +13,12 @@ export interface Stages {
   readonly waiting: WaitingDocuments;
 }
 
-export interface StageOptions {
-  /** Keep retrying failed documents with a backoff, instead of failing the attempt. */
-  retriesInBackground?: boolean;
-}
-
-export function createStages(context: TransferContext, options: StageOptions = {}): Stages {
+export function createStages(context: TransferContext): Stages {
   return {
     diff: context.target.createDiff(context.stats),
     writer: new DocumentWriter(context),
     waiting: new WaitingDocuments({
-      retriesInBackground: options.retriesInBackground ?? false,
+      retriesInBackground: isLive(context.options) && Boolean(context.options.retry),
       backoff: backoffOf(context.options, context.log),
       isSourceRemote: context.source.isRemote,
       isTargetRemote: context.target.isRemote,

@@ -10,7 +10,7 @@ import type {
   Refresh,
   RefreshOptions,
 } from '../databases/common/downloader.js';
-import type { SendUpload, WriteRequest, WriteResult } from '../databases/common/transfer.js';
+import type { SendUpload, WriteRequest, WriteResult } from '../databases/common/write.js';
 import { isRemote } from '../databases/remote-database.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
 import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
@@ -26,7 +26,9 @@ export interface FetchOptions extends Pick<RefreshOptions, 'startSeq' | 'onRepla
   beforeAttachments?: Refresh;
 }
 
-export type WriteOptions = Pick<WriteRequest, 'deletionIds' | 'isLowPriority'> &
+export type TransferWriteOptions = Partial<
+  Pick<WriteRequest, 'deletionIds' | 'isLowPriority' | 'signal'>
+> &
   Pick<WriteCallbacks, 'onConfirmed' | 'onFailed'>;
 
 /** Holds connections and WebAssembly memory until its signal aborts. */
@@ -69,15 +71,15 @@ export class Transfer {
    *
    * @throws if the signal aborts, or a hook fails, before that.
    */
-  async write(docs: Doc[], options: WriteOptions = {}): Promise<WriteResult> {
+  async write(docs: Doc[], options: TransferWriteOptions = {}): Promise<WriteResult> {
     const { hooks } = this.#context;
     const { onConfirmed, onFailed, ...settings } = options;
     await hooks.run((each) => each.beforeWrite?.(docs));
     throwIfAborted(this.#signal);
     const request = {
+      signal: this.#signal,
       ...settings,
       docs,
-      signal: this.#signal,
       restoreAttachments: (rejected: Doc[]) => this.#downloader.restoreAttachments(rejected),
       wrapUpload: (send: SendUpload) => hooks.wrapUpload(send),
     };
@@ -139,7 +141,8 @@ export async function transferAhead(
     const job = transfer.fetch(changes, diff.missing);
     await forEachPart(job, { waitsForAll: false }, async ({ docs }) => {
       if (docs.length === 0) return;
-      const result = await transfer.write(docs);
+      // The pause for an index that follows a write has to outlast this transfer.
+      const result = await transfer.write(docs, { signal: parentSignal });
       // With `new_edits: false`, `bulkDocs` reports only failures.
       if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
     });

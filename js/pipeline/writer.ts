@@ -5,7 +5,7 @@ import {
   type WriteRequest,
   type WriteResult,
   WriteTally,
-} from '../databases/common/transfer.js';
+} from '../databases/common/write.js';
 import type { Method } from '../pouchdb-internals/members.js';
 import { isWrapped } from '../pouchdb-internals/wrappers.js';
 import { RevisionSet } from '../protocol/revision-set.js';

@@ -10,11 +10,12 @@ import { createAbortController, createDeferred, throwIfAborted } from '../util/a
 export type Step =
   'starting' | 'reading' | 'diffing' | 'fetching' | 'writing' | 'checkpointing' | 'completing';
 
-export type Interruption =
-  { type: 'restart'; cause: RestartRequiredError } | { type: 'failed'; error: unknown };
-
-/** With `eventsWithheld`, the built-in replicator continues. See builtin-fallback.ts. */
-export type AttemptEnd = Interruption | { type: 'complete' | 'cancelled' | 'eventsWithheld' };
+export type AttemptEnd =
+  | { type: 'complete' | 'cancelled' }
+  | { type: 'restart'; cause: RestartRequiredError }
+  | { type: 'failed'; error: unknown }
+  /** The built-in replicator continues. See builtin-fallback.ts. */
+  | { type: 'eventsWithheld' };
 
 export interface AttemptOptions {
   /** An earlier attempt of this replication has failed or was restarted. */

@@ -22,7 +22,7 @@ import type { Replication } from './emitters.js';
 import type { AttemptView, Call, CallDirection, Extension } from './extension.js';
 import type { FeedDeferral } from './feed-deferral.js';
 import type { KnownRevisions } from './known-revisions/known-revisions.js';
-import type { PushProgress } from './push-progress.js';
+import type { PushPosition } from './push-position.js';
 import type { ServerPair } from './server-pair.js';
 
 /** What a direction needs from its call, and so from the other direction of a `sync`. */
@@ -61,7 +61,7 @@ export interface DirectionOptions {
   known: KnownRevisions;
   /** Only for a `sync` between a local and a remote database. */
   feedDeferral: FeedDeferral | undefined;
-  pushProgress: PushProgress | undefined;
+  pushPosition: PushPosition | undefined;
   group: Group;
 }
 
@@ -70,7 +70,7 @@ export class Direction {
   readonly pair: ServerPair | undefined;
   readonly known: KnownRevisions;
   readonly feedDeferral: FeedDeferral | undefined;
-  readonly pushProgress: PushProgress | undefined;
+  readonly pushPosition: PushPosition | undefined;
   readonly group: Group;
   /** `undefined` unless the replication has a filter. */
   readonly ownCheckpoint: OwnCheckpoint | undefined;
@@ -91,7 +91,7 @@ export class Direction {
     this.pair = parts.pair;
     this.known = parts.known;
     this.feedDeferral = parts.feedDeferral;
-    this.pushProgress = parts.pushProgress;
+    this.pushPosition = parts.pushPosition;
     this.group = parts.group;
     this.#context = parts.context;
     this.#stages = createStagesFor(parts.context);
@@ -126,7 +126,8 @@ export class Direction {
     const [source, target] = this.group.chooseDatabases();
     const hasChanged = source !== this.#context.source || target !== this.#context.target;
     const hasBuiltinLimits = this.builtinLimits.isActive;
-    const context = { ...this.#context, source, target, hasBuiltinLimits };
+    // With the previous hooks, each attempt would keep all earlier ones in memory.
+    const context = { ...this.#options.context, source, target, hasBuiltinLimits };
     if (hasChanged) this.#stages = createStagesFor(context);
     if (attempt.isRetry) pair?.forgetId();
     const view: AttemptView = {
@@ -138,7 +139,7 @@ export class Direction {
       isRetry: attempt.isRetry,
       signal: attempt.signal,
       restart: (reason) => attempt.restart('requested', reason),
-      reportRestore: () => known.recordRestore(),
+      reportRestore: () => known.recordLoss(),
       startPushNow: () => this.feedDeferral?.end(),
     };
     const attached = extensions.flatMap((extension) => extension.attach(view) ?? []);
@@ -193,8 +194,8 @@ export class Direction {
 }
 
 function createStagesFor(context: TransferContext): Stages {
-  const { source, target, options, stats } = context;
+  const { source, target, stats } = context;
   const plainRemote = [source, target].find(isPlainRemote);
   if (plainRemote) stats.recordEngineFallback(plainRemote.reason);
-  return createStages(context, { retriesInBackground: isLive(options) && Boolean(options.retry) });
+  return createStages(context);
 }

@@ -2,7 +2,7 @@
 // keeps their counters. See `replicate` in pouchdb-replication.
 import { inspectError, isDenial } from '../core/errors.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
-import type { WriteResult } from '../databases/common/transfer.js';
+import type { WriteResult } from '../databases/common/write.js';
 import { isNetworkError, markAsNetworkError } from '../http/error-classes.js';
 import type { HookEvent } from '../pipeline/hooks.js';
 import type { BulkDocsResult, Doc, Seq } from '../protocol/types.js';

@@ -57,7 +57,7 @@ export interface CallDirection {
 export interface AttemptView {
   readonly call: Call;
   readonly direction: CallDirection;
-  /** The opened databases, the options and the log. */
+  /** The opened databases, the options, and a log that names the URL and the direction. */
   readonly context: Omit<TransferContext, 'hooks'>;
   /** `undefined` unless one database is local, and the other one is a server. */
   readonly pair: ServerPair | undefined;
@@ -68,7 +68,10 @@ export interface AttemptView {
   readonly signal: AbortSignal;
   /** Ends the attempt, and starts another one. The reason is logged. */
   readonly restart: (reason: string) => void;
-  /** Tells the call that the server has lost revisions. It may be used after the attempt. */
+  /**
+   * Tells the core that the server has lost revisions, so that it pushes them again. That neither
+   * restarts an attempt nor calls `onDoubt`. It may be used after the attempt.
+   */
   readonly reportRestore: () => void;
   /** Keeps the push of a `sync` from waiting for its pull. It may be used after the attempt. */
   readonly startPushNow: () => void;

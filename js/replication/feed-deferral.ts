@@ -13,7 +13,7 @@ const POLL_INTERVAL_MS = 500;
 /** An edit has to wait until the deferred changes are read, which takes a fraction of this time. */
 const MAX_DEFERRAL_MS = 10_000;
 
-/** With more changes, the push would no longer recognize them as pulled (`MAX_RECENT_PULLS`). */
+/** If the app is closed meanwhile, the next push has to compare this many changes before an edit. */
 const MAX_DEFERRED_CHANGES = 10_000;
 
 export class FeedDeferral {
@@ -43,7 +43,7 @@ export class FeedDeferral {
     await reading;
   }
 
-  /** Call this when the pull has caught up, or when another tab waits for the push. */
+  /** Call this when the pull has caught up, or when something else waits for the push. */
   end(): void {
     this.#hasEnded = true;
     this.#ended.notifyAll();

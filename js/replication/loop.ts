@@ -3,7 +3,7 @@
 import { throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import { RestartRequiredError } from '../core/restarts.js';
-import type { WriteResult } from '../databases/common/transfer.js';
+import type { WriteResult } from '../databases/common/write.js';
 import { isRemote } from '../databases/remote-database.js';
 import type { Batch } from '../pipeline/batch.js';
 import type { TransferContext } from '../pipeline/context.js';
@@ -109,8 +109,9 @@ export class Loop {
     }
 
     this.#enter('completing');
-    events.reportIdle();
     await this.#direction.group.repeatLostPush(hooks, signal);
+    throwIfAborted(signal);
+    events.reportIdle();
     throwIfAborted(signal);
     await hooks.run((each) => each.beforeComplete?.());
   }
@@ -211,15 +212,15 @@ export class Loop {
   }
 
   #reportIdlePush(): void {
-    const { isPush, pushProgress } = this.#direction;
+    const { isPush, pushPosition } = this.#direction;
     if (isPush && this.#hasReachedEnd)
-      pushProgress?.markIdle(seqNumber(this.#position), this.#checkpointer);
+      pushPosition?.markIdle(seqNumber(this.#position), this.#checkpointer);
   }
 
   // Diffing and fetching
 
   async #diff(batch: Batch): Promise<DiffResult> {
-    const { builtinLimits, isPush, pushProgress } = this.#direction;
+    const { builtinLimits, isPush, pushPosition } = this.#direction;
     const { source, target, hooks } = this.#context;
     const { signal } = this.#attempt;
     throwIfAborted(signal);
@@ -227,7 +228,7 @@ export class Loop {
     this.#reportFailedDocument();
     source.assertOpen?.();
     target.assertOpen?.();
-    if (isPush) pushProgress?.markActive();
+    if (isPush) pushPosition?.markActive();
     const diff = await batch.diff();
     throwIfAborted(signal);
     if (!diff.missing.isEmpty) {
@@ -352,12 +353,12 @@ export class Loop {
 
   /** Keeps a pull from pausing while the push is still reading past the pulled documents. */
   async #waitForPush(): Promise<void> {
-    const { feedDeferral, pushProgress } = this.#direction;
+    const { feedDeferral, pushPosition } = this.#direction;
     feedDeferral?.end();
     await feedDeferral?.yieldToPush();
-    if (!pushProgress || this.#context.stats.docsWritten === 0) return;
-    await pushProgress.waitUntilCurrent(this.#attempt.signal);
-    this.#pushCheckpoint = pushProgress.flushEchoes();
+    if (!pushPosition || this.#context.stats.docsWritten === 0) return;
+    await pushPosition.waitUntilCurrent(this.#attempt.signal);
+    this.#pushCheckpoint = pushPosition.flushEchoes();
   }
 
   /**

@@ -24,7 +24,7 @@ import type { Replication } from './emitters.js';
 import { type Call, type CallDirection, type Extension, pushOf } from './extension.js';
 import { FeedDeferral } from './feed-deferral.js';
 import { KnownRevisions } from './known-revisions/known-revisions.js';
-import { PushProgress } from './push-progress.js';
+import { PushPosition } from './push-position.js';
 import { Replicator } from './replicator.js';
 import { ServerPair } from './server-pair.js';
 
@@ -85,7 +85,7 @@ class ReplicationGroup {
   /** The direction that uploads to a server, if there is one. */
   readonly #push: CallDirection | undefined;
   readonly #feedDeferral: FeedDeferral | undefined;
-  readonly #pushProgress: PushProgress | undefined;
+  readonly #pushPosition: PushPosition | undefined;
   readonly #replicators = new Map<CallDirection, Replicator>();
   readonly #runningDirections: Set<CallDirection>;
   /** The directions that have started, and have not got to their last event. */
@@ -106,7 +106,7 @@ class ReplicationGroup {
     const pull = directions.find((direction) => direction !== push);
     if (this.#pair && push && pull) {
       this.#feedDeferral = new FeedDeferral(this.#pair.local, pull.stats);
-      this.#pushProgress = new PushProgress(this.#pair.local);
+      this.#pushPosition = new PushPosition(this.#pair.local);
     }
   }
 
@@ -171,7 +171,7 @@ class ReplicationGroup {
       pair: this.#pair,
       known: this.#known,
       feedDeferral: this.#feedDeferral,
-      pushProgress: this.#pushProgress,
+      pushPosition: this.#pushPosition,
       group,
     });
     this.#unendedCount += 1;
@@ -209,19 +209,17 @@ class ReplicationGroup {
       this.#replicators.get(direction)?.wakeUp(isNewNetwork);
   }
 
-  /** A completed push cannot restart, so the pull repeats it if the server may have lost it. */
+  /** A completed push cannot restart, so the pull repeats it if the server has lost it. */
   async #repeatLostPush(pullHooks: HookList, signal: AbortSignal): Promise<void> {
     const { repeat } = this.#params;
     // `now` selects nothing from before the call, and a later `now` would skip the edits since.
     if (!repeat || !this.#push || isRelativeSeq(this.#push.options.since)) return;
-    if (!(await this.#known.mayHaveLostPush())) return;
+    if (!(await this.#known.hasLostPush())) return;
     throwIfAborted(signal);
     pullHooks.notify({ type: 'transferring' });
     const push = repeat(this.#push);
     onAbort(signal, () => push.cancel());
     await push;
-    throwIfAborted(signal);
-    pullHooks.notify({ type: 'transferEnded' });
   }
 
   #onStopped(direction: CallDirection): void {

@@ -117,8 +117,8 @@ export class Startup {
     const { replicationId, actualId } = await this.#connect(guess);
 
     const finding = this.#findStart(replicationId, actualId);
-    // The plain route sends one request at a time, and so does an attempt during an outage.
-    if (!this.#server || this.#attempt.isRetry) await finding;
+    // The plain route sends one request at a time.
+    if (!this.#server) await finding;
     const checking = this.#checkEarlierPulls();
     const [{ checkpointer, startingPoint }, arePullsValid] = await Promise.all([finding, checking]);
     this.#checkpointer = checkpointer;
@@ -168,6 +168,7 @@ export class Startup {
   /** Returns false if echoes of earlier pulls may have been postponed, although they must not be. */
   async #checkEarlierPulls(): Promise<boolean> {
     const { echoes } = this.#unconfirmed;
+    if (this.#attempt.isRetry) echoes?.excludeEarlierPulls();
     if (!echoes?.includesEarlierPulls || (await this.#direction.known.hasPullCheckpoint()))
       return true;
     echoes.excludeEarlierPulls();
@@ -447,7 +448,7 @@ export class Startup {
   async #isTargetEmpty(): Promise<boolean> {
     const { target, stats } = this.#context;
     if (this.#speculative) return this.#speculative.start.isTargetEmpty;
-    // A server's information is cached, so it is out of date once any tab has written documents.
+    // A server's information is cached, so it is out of date once anybody has written documents.
     return stats.docsWritten === 0 && !this.#startWait && target.isEmpty();
   }
 

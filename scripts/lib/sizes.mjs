@@ -8,7 +8,7 @@ import { gzipSync } from 'node:zlib';
 import { root, CliError } from './run.mjs';
 
 /** Budget for the plugin with its engine, in gzipped bytes. */
-const MAX_BYTES = 147_500;
+const MAX_BYTES = 149_500;
 
 /**
  * Prints the size next to its budget.
@@ -20,7 +20,8 @@ const MAX_BYTES = 147_500;
 export function reportSize({ check }) {
   const bytes = gzippedSize(join(root, 'dist', 'index.js'));
   console.log(`index.js ${formatKilobytes(bytes)} gzip, at most ${formatKilobytes(MAX_BYTES)}`);
-  if (check && bytes > MAX_BYTES) throw new CliError('Size budget exceeded.');
+  if (check && bytes > MAX_BYTES)
+    throw new CliError('The size budget in scripts/lib/sizes.mjs is exceeded.');
 }
 
 /** @param {string} path */

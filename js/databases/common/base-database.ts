@@ -12,10 +12,9 @@ import {
 } from '../../pouchdb-internals/wrappers.js';
 import { isEmptyDatabase, purgeCountOf } from '../../protocol/database-info.js';
 import { type DiffFunction, missingInFeedOrder } from '../../protocol/diff-result.js';
-import { RevisionSet } from '../../protocol/revision-set.js';
-import { docsToLeaves, missingRevisionsOf, toRevsDiffRequest } from '../../protocol/revisions.js';
+import { toRevsDiffRequest } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
-import type { DatabaseInfo, Doc, RevsDiff, RevsDiffRequest, Seq } from '../../protocol/types.js';
+import type { DatabaseInfo, RevsDiff, RevsDiffRequest, Seq } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
 import type { DatabaseRetryOptions } from '../database.js';
@@ -130,12 +129,6 @@ export abstract class BaseRemoteDatabase extends BaseDatabase {
   protected recordPurgeCount(info: DatabaseInfo): void {
     this.#latestPurgeCount = purgeCountOf(info);
     this.#initialPurgeCount ??= this.#latestPurgeCount;
-  }
-
-  async findDropped(docs: Doc[]): Promise<RevisionSet> {
-    if (docs.length === 0 || this.isUnmodified('bulkDocs')) return new RevisionSet();
-    const diff = await this.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
-    return new RevisionSet(missingRevisionsOf(diff));
   }
 
   assertOpen(): void {

@@ -7,7 +7,7 @@ import type { DiffResult } from '../../protocol/diff-result.js';
 import type { Change, Doc, DocLeaves, LackingFiles, RevisionRef } from '../../protocol/types.js';
 import { flatMap } from '../../util/lists.js';
 import type { Database } from '../database.js';
-import type { TransferSettings } from './transfer.js';
+import type { TransferSettings } from './write.js';
 
 export interface DownloadContext extends Omit<TransferSettings, 'options'> {
   /** The database that the documents are for. Attachments that it has are not downloaded. */

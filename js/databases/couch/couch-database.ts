@@ -30,7 +30,7 @@ import { isRecord } from '../../util/guards.js';
 import { utf8Length } from '../../util/json.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.js';
-import type { TransferSettings, WriteFunction, WriteRequest } from '../common/transfer.js';
+import type { TransferSettings, WriteFunction, WriteRequest } from '../common/write.js';
 import type { DatabaseRetryOptions } from '../database.js';
 import type { RemoteDatabase } from '../remote-database.js';
 import type { Source } from '../source.js';

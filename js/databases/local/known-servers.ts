@@ -1,6 +1,6 @@
 // Stores the IDs of the remote databases that a local database has reached. PouchDB derives such an
-// ID from the server's UUID, which takes a request. With the cache, checkpoints and upload records,
-// which are named after the ID, can be found offline.
+// ID from the server's UUID, which takes a request. With the cache, checkpoints and other documents
+// that are named after the ID can be found offline.
 import type { DatabaseArgument, PouchInstance } from '../../pouchdb-internals/members.js';
 import { getProperty, getString, isRecord } from '../../util/guards.js';
 import { canonicalUrl } from '../../util/url.js';

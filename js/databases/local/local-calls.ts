@@ -17,7 +17,7 @@ import type {
 } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { isolateFailures } from '../common/failure-run.js';
-import type { WriteFunction } from '../common/transfer.js';
+import type { WriteFunction } from '../common/write.js';
 
 /**
  * The limits of a write on a page's main thread, in documents. About a third of its duration is one

@@ -45,7 +45,7 @@ import type {
   Refresh,
   RefreshOptions,
 } from '../common/downloader.js';
-import type { TransferSettings, WriteFunction } from '../common/transfer.js';
+import type { TransferSettings, WriteFunction } from '../common/write.js';
 import { PouchChangesReader } from '../pouch/pouch-changes-reader.js';
 import { PouchDownloader } from '../pouch/pouch-downloader.js';
 import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';

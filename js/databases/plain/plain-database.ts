@@ -49,7 +49,7 @@ import { BaseRemoteDatabase } from '../common/base-database.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.js';
 import { createObservedAdapter } from '../common/private-adapter.js';
-import type { TransferSettings, WriteFunction, WriteTally } from '../common/transfer.js';
+import type { TransferSettings, WriteFunction, WriteTally } from '../common/write.js';
 import { PouchChangesReader } from '../pouch/pouch-changes-reader.js';
 import { PouchDownloader } from '../pouch/pouch-downloader.js';
 import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';

@@ -5,7 +5,7 @@
 // report that nothing is missing, and those documents would never be uploaded.
 import { hasStatus, inspectError, isLoginFailure } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
-import type { SendUpload, UploadRequest } from '../../databases/common/transfer.js';
+import type { SendUpload, UploadRequest } from '../../databases/common/write.js';
 import { serverOf } from '../../databases/open.js';
 import { hasErrorClass } from '../../http/error-classes.js';
 import type { Hooks } from '../../pipeline/hooks.js';

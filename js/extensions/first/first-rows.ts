@@ -1,7 +1,7 @@
 // Asks a server's feed for the documents that the `first` option selects.
 import { badShapeError } from '../../core/errors.js';
 import { maxReadTargetOf } from '../../databases/common/read-sizer.js';
-import type { TransferSettings } from '../../databases/common/transfer.js';
+import type { TransferSettings } from '../../databases/common/write.js';
 import { feedContextOf } from '../../databases/couch/feed/change-buffer.js';
 import type { JsonRequest, Server } from '../../databases/couch/server/server.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../../http/types.js';

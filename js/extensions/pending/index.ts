@@ -10,7 +10,7 @@ import {
   pushOf,
 } from '../../replication/extension.js';
 import { pendingUploadsOf } from './find-pending.js';
-import { PullTracker } from './pull-tracker.js';
+import { confirmWrites, recordDownload, recordPullDiff } from './pull-records.js';
 import { mayServerHave, PushTracker } from './push-tracker.js';
 import { RemoteState } from './remote-state.js';
 
@@ -63,17 +63,22 @@ function createPushHooks(attempt: AttemptView, state: RemoteState): Hooks {
 }
 
 function createPullHooks(attempt: AttemptView, state: RemoteState): Hooks {
-  const tracker = new PullTracker(state);
   let confirming: Promise<void> | undefined;
   return {
     afterStart: (start) => checkRecords(attempt, state, start),
-    afterDiff: (changes, diff) => tracker.recordDiff(changes, diff),
-    beforeWrite: (docs) => tracker.recordDownload(docs),
+    afterDiff: (changes, diff) => recordPullDiff(state, changes, diff),
+    beforeWrite(docs) {
+      state.setPulling(true);
+      return recordDownload(state, docs);
+    },
     afterAdvance({ isCaughtUp }) {
       // This runs alongside the checkpoint.
-      if (isCaughtUp) confirming = tracker.confirmWrites();
+      if (isCaughtUp) confirming = confirmWrites(state);
     },
-    afterCatchUp: () => confirming,
+    afterCatchUp() {
+      state.setPulling(false);
+      return confirming;
+    },
     async onDoubt(doubt) {
       if (doubt.type === 'restored')
         await state.handleDoubt(pushOf(attempt.call)?.options ?? {}, doubt);

@@ -1,16 +1,23 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
 import { isDenial } from '../../core/errors.js';
-import type { WriteResult } from '../../databases/common/transfer.js';
+import type { WriteResult } from '../../databases/common/write.js';
+import type { RemoteDatabase } from '../../databases/remote-database.js';
 import { confirmLoss } from '../../databases/server-checks.js';
 import type { FeedOptions } from '../../protocol/changes.js';
 import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
-import { leavesOfAll, revisionOf } from '../../protocol/revisions.js';
+import {
+  docsToLeaves,
+  leavesOfAll,
+  missingRevisionsOf,
+  revisionOf,
+  toRevsDiffRequest,
+} from '../../protocol/revisions.js';
 import { scopeOf } from '../../protocol/scope.js';
 import { seqNumber } from '../../protocol/sequences.js';
-import type { BulkDocsResult, Change, RevisionRef, Seq } from '../../protocol/types.js';
+import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../../protocol/types.js';
 import { flatMap } from '../../util/lists.js';
 import type { RecordUpdate } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
@@ -95,7 +102,7 @@ export class PushTracker {
     const loss = await confirmLoss(this.#remoteState.remote, notFound, { isSuspected: true });
     if (loss !== 'lost') return;
     this.#earlierRecords = undefined;
-    await this.#remoteState.handleRestore();
+    await this.#remoteState.discardRecords();
   }
 
   /** Makes the changes of this pass pending, because a response has missed its quorum. */
@@ -110,7 +117,7 @@ export class PushTracker {
     // If a wrapper of the target has renamed documents, it is unknown which ones were rejected.
     if (rejections.some(({ id }) => !docs.some(({ _id }) => _id === id))) return;
 
-    const dropped = await this.#remoteState.remote.findDropped(docs);
+    const dropped = await findDropped(this.#remoteState.remote, docs);
     const revisions = docs.map(revisionOf);
     const missing = revisions.filter(
       (revision) => isListedIn(rejections, revision) || dropped.has(revision),
@@ -160,6 +167,13 @@ export class PushTracker {
     await recordStore.record({ ...update, scope: this.#scope, range });
     this.#position = newPosition;
   }
+}
+
+/** Returns which of these documents the app's own `bulkDocs` has accepted, but not written. */
+async function findDropped(remote: RemoteDatabase, docs: Doc[]): Promise<RevisionSet> {
+  if (docs.length === 0 || remote.isUnmodified('bulkDocs')) return new RevisionSet();
+  const diff = await remote.revsDiff(toRevsDiffRequest(docsToLeaves(docs)));
+  return new RevisionSet(missingRevisionsOf(diff));
 }
 
 /** A result without a `rev` applies to all revisions of its document. */

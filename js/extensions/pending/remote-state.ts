@@ -4,7 +4,7 @@ import { loadCachedServer } from '../../databases/local/known-servers.js';
 import type { LocalDatabase } from '../../databases/local/local-database.js';
 import type { OpenServer } from '../../databases/open.js';
 import { createFilteredQuery } from '../../databases/pouch/page-query.js';
-import { findLoss, hasWriteQuorum, type LossOptions } from '../../databases/server-checks.js';
+import { findLoss, type LossOptions } from '../../databases/server-checks.js';
 import { mayBeOutage } from '../../http/error-classes.js';
 import type { Start } from '../../pipeline/hooks.js';
 import type { DatabaseArgument, ReplicateOptions } from '../../pouchdb-internals/members.js';
@@ -15,6 +15,7 @@ import type { ServerPair } from '../../replication/server-pair.js';
 import { canonicalUrl } from '../../util/url.js';
 import { UploadRecordStore } from './record-store.js';
 import { UploadRecordView } from './record-view.js';
+import { hasWriteQuorum } from './write-quorum.js';
 
 /** The number of changes that a restore check looks up. It equals PouchDB's default batch size. */
 const RESTORE_SAMPLE_ROWS = 100;
@@ -48,6 +49,9 @@ export class RemoteState {
   readonly #onRestore: (() => void) | undefined;
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
+  #isPulling = false;
+  /** An attempt has failed while no checkpoint may have covered the latest pulled revisions. */
+  #wasPullInterrupted = false;
   #restoreCount = 0;
   #push: StartedPush | undefined;
 
@@ -92,10 +96,16 @@ export class RemoteState {
   reset(): void {
     this.#recordStore = undefined;
     this.#interruptedPullCheck = undefined;
+    this.#wasPullInterrupted = this.#isPulling;
+  }
+
+  /** @param isPulling - Whether revisions were pulled since the pull has last caught up. */
+  setPulling(isPulling: boolean): void {
+    this.#isPulling = isPulling;
   }
 
   /** Clears the upload records, because the server has lost documents. */
-  async handleRestore(): Promise<void> {
+  async discardRecords(): Promise<void> {
     this.local.log.warn('The server may have lost documents; discarding the upload records');
     this.#restoreCount += 1;
     this.#onRestore?.();
@@ -105,7 +115,7 @@ export class RemoteState {
 
   /** Clears the records if a restore is confirmed, or if a sample of them confirms it. */
   async handleDoubt(pushOptions: ReplicateOptions, doubt: { isConfirmed: boolean }): Promise<void> {
-    if (doubt.isConfirmed) await this.handleRestore();
+    if (doubt.isConfirmed) await this.discardRecords();
     else await this.checkForRestore(pushOptions, { isSuspected: true });
   }
 
@@ -136,7 +146,7 @@ export class RemoteState {
   }
 
   /**
-   * Calls {@link handleRestore} if the server lacks any of a sample of the revisions that it is
+   * Calls {@link discardRecords} if the server lacks any of a sample of the revisions that it is
    * recorded to have. This is for a checkpoint that has gone back, which a stale replica or a cache
    * causes too, and for replications whose checkpoints cannot reveal a restore. A failed lookup is
    * ignored, because a gateway may deny the request to a read-only user.
@@ -155,17 +165,17 @@ export class RemoteState {
         return isSuspected && (hasStatus(error, 404) || mayBeOutage(error));
       },
     );
-    if (hasLostRevisions) await this.handleRestore();
+    if (hasLostRevisions) await this.discardRecords();
   }
 
   /**
-   * Checks for a restore if a pulled revision was recorded but not written, because no checkpoint
-   * may cover that record. Runs once until {@link reset} is called. Never rejects.
+   * Checks for a restore if a pull has failed midway, or a pulled revision was recorded but not
+   * written, because no checkpoint may cover those records. Runs once until {@link reset} is called. Never rejects.
    */
   checkInterruptedPull(): Promise<void> {
     const check = async () => {
       const unwritten = await this.findUnwritten();
-      if (unwritten.length > 0) await this.checkForRestore({});
+      if (this.#wasPullInterrupted || unwritten.length > 0) await this.checkForRestore({});
     };
     this.#interruptedPullCheck ??= check().catch(
       this.local.log.ignoreFailureOf('Checking for a restore'),

@@ -3,16 +3,23 @@
 // ever done so. A value that is not kept up to date is `null`.
 import { hasErrorClass } from '../../http/error-classes.js';
 import type { Liveness } from '../../http/liveness.js';
-import type { Outcome } from '../../pipeline/hooks.js';
+import type { HookEvent, Hooks, Outcome } from '../../pipeline/hooks.js';
 import { globals } from '../../platform/environment.js';
 import { type EventEmitter, isLive } from '../../pouchdb-internals/members.js';
+import { leavesOfAll } from '../../protocol/revisions.js';
 import { scopeOf } from '../../protocol/scope.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import type { Status } from '../../public-types.js';
-import { type Call, type CallDirection, pushOf } from '../../replication/extension.js';
+import {
+  type AttemptView,
+  type Call,
+  type CallDirection,
+  pushOf,
+} from '../../replication/extension.js';
 import { hash } from '../../util/hash.js';
 import { canonicalUrl } from '../../util/url.js';
 import type { RemoteState } from '../pending/remote-state.js';
+import { createMeterHooks } from './meter-hooks.js';
 import { ProgressMeter } from './progress-meter.js';
 import { loadStatus, type SavedStatus, saveStatus } from './saved-status.js';
 import { combineEstimates, type Progress, UNKNOWN_PROGRESS } from './status-progress.js';
@@ -33,27 +40,6 @@ const STATE_PRIORITY: State[] = [
   'stopped',
   'up-to-date',
 ];
-
-/** What a direction tells the status, apart from its events. */
-export interface StatusReporter {
-  readonly meter: ProgressMeter;
-  /** Call this as soon as revisions are known that the target lacks. */
-  onTransferStarted(): void;
-  /** Call this after a transfer that no `paused` event follows. */
-  onTransferEnded(): void;
-  /** Call this for each response which shows that the target has these revisions. */
-  onPresent(revisions: RevisionRef[]): void;
-  /** Call this after changes that needed no work, which no `paused` follows. */
-  onAdvanced(): void;
-  /** Shows the error of a document that keeps failing, even in the state `syncing`. */
-  setDocumentError(error: Error | null): void;
-  /** Shows the error of requests that are still being retried. `null` ends that. */
-  setFailing(error: Error | null): void;
-  /** Call this when the built-in replicator takes over, which records no progress and no uploads. */
-  onBuiltinFallback(): void;
-  /** Call this before the last event. */
-  onEnded(outcome: Outcome): void;
-}
 
 interface Failing {
   /** `undefined` while a transfer is under way again. */
@@ -118,7 +104,7 @@ export class StatusTracker {
     const scopes = directions.map((direction) => scopeOf(direction.options));
     this.#key = hash(JSON.stringify([remoteUrl, Boolean(push), scopes]));
     this.#runningCount = directions.filter(({ replication }) => !replication.cancelled).length;
-    if (remoteState && push && !this.hasEnded) {
+    if (remoteState && push && !this.#hasEnded) {
       const pull = directions.find((direction) => direction !== push);
       const onCount = () => this.#publish();
       this.#counter = new UploadCounter({
@@ -132,7 +118,7 @@ export class StatusTracker {
     }
     this.#isLive = directions.some((direction) => isLive(direction.options));
     this.#directions = directions.map((direction) => this.#track(direction, direction === push));
-    if (remoteState && !this.hasEnded) this.#loading = this.#load(remoteState);
+    if (remoteState && !this.#hasEnded) this.#loading = this.#load(remoteState);
     store.whenObserved(() => this.#activate());
   }
 
@@ -142,7 +128,7 @@ export class StatusTracker {
   }
 
   /** Whether all directions have ended. */
-  get hasEnded(): boolean {
+  get #hasEnded(): boolean {
     return this.#runningCount === 0;
   }
 
@@ -153,42 +139,64 @@ export class StatusTracker {
     if (direction) this.#setState(direction, 'syncing');
   }
 
-  startAttempt({ replication }: CallDirection, servers: Liveness[]): StatusReporter {
+  /** Returns the hooks that update the state, and the meter of the attempt's direction. */
+  attach(attempt: AttemptView): Hooks {
+    const { replication } = attempt.direction;
+    const { source, target } = attempt.context;
     const direction = this.#directions.find((candidate) => candidate.replication === replication);
     if (!direction) throw new RangeError('The direction is not tracked');
-    this.#servers = servers;
-    direction.meter.startAttempt();
+    this.#servers = [source, target].flatMap(({ liveness }) => liveness ?? []);
+    const meterHooks = createMeterHooks(attempt, direction.meter);
     return {
-      meter: direction.meter,
-      onTransferStarted: () => this.#setState(direction, 'syncing'),
-      onTransferEnded: () => this.#onCaughtUp(direction),
-      onPresent: (revisions) => {
-        if (direction.isPush && !this.hasEnded) this.#counter?.subtract(revisions);
+      ...meterHooks,
+      afterDiff: (changes, diff) => {
+        meterHooks.afterDiff(changes, diff);
+        if (!direction.isPush || diff.failed.length > 0 || attempt.signal.aborted) return;
+        this.#onPresent(
+          direction,
+          leavesOfAll(changes).filter((leaf) => !diff.missing.has(leaf)),
+        );
       },
-      onAdvanced: () => {
-        if (direction.isPush && this.#transferState === 'up-to-date') this.#counter?.confirm();
+      afterAdvance: (advance) => {
+        const hadBatch = advance.changes.length > 0 || advance.isCaughtUp;
+        if (hadBatch) meterHooks.afterAdvance(advance);
+        // No `paused` follows changes that needed no work.
+        else if (direction.isPush && this.#transferState === 'up-to-date') this.#counter?.confirm();
       },
-      setDocumentError: (error) => {
-        direction.documentError = error;
-        this.#publish();
+      beforeComplete: () => this.#settle(),
+      onEvent: (event) => {
+        meterHooks.onEvent(event);
+        this.#onEvent(direction, event);
       },
-      setFailing: (error) => {
-        if (!error && !direction.failing) return;
-        direction.failing = error
-          ? { state: this.#stateAfter(direction, error), error }
-          : undefined;
-        this.#publish();
-      },
-      onBuiltinFallback: () => this.#onBuiltinFallback(direction),
-      onEnded: (outcome) => this.#onEnded(direction, outcome),
     };
   }
 
-  /**
-   * Resolves once the status reflects all events so far. A replication awaits this before it
-   * completes.
-   */
-  async settled(): Promise<void> {
+  #onEvent(direction: DirectionStatus, event: HookEvent): void {
+    if (event.type === 'transferring') this.#setState(direction, 'syncing');
+    else if (event.type === 'written') this.#onPresent(direction, event.revisions);
+    else if (event.type === 'requestsFailing') this.#setFailing(direction, event.error);
+    else if (event.type === 'documentFailing') this.#setDocumentError(direction, event.error);
+    else if (event.type === 'handedOver') this.#onBuiltinFallback(direction);
+    else if (event.type === 'ended') this.#onEnded(direction, event.outcome);
+  }
+
+  #onPresent({ isPush }: DirectionStatus, revisions: RevisionRef[]): void {
+    if (isPush && !this.#hasEnded) this.#counter?.subtract(revisions);
+  }
+
+  #setFailing(direction: DirectionStatus, error: Error | null): void {
+    if (!error && !direction.failing) return;
+    direction.failing = error ? { state: this.#stateAfter(direction, error), error } : undefined;
+    this.#publish();
+  }
+
+  #setDocumentError(direction: DirectionStatus, error: Error | null): void {
+    direction.documentError = error;
+    this.#publish();
+  }
+
+  /** Resolves once the status reflects all events so far. */
+  async #settle(): Promise<void> {
     await this.#loading;
     if (this.#transferState === 'up-to-date') await this.#counter?.settled();
   }
@@ -197,7 +205,7 @@ export class StatusTracker {
     this.#runningCount -= 1;
     direction.failing = undefined;
     // A `sync` reports an error without waiting for its other direction.
-    if (event === 'error' || this.hasEnded) {
+    if (event === 'error' || this.#hasEnded) {
       this.#counter?.stop();
       this.#isFinal = true;
     }
@@ -219,7 +227,7 @@ export class StatusTracker {
 
   #track({ replication }: CallDirection, isPush: boolean): DirectionStatus {
     const meter = new ProgressMeter(() => {
-      if (!this.hasEnded) this.#publish();
+      if (!this.#hasEnded) this.#publish();
     });
     const state = replication.cancelled ? 'stopped' : 'connecting';
     const direction: DirectionStatus = { replication, meter, state, error: null, isPush };
@@ -275,7 +283,7 @@ export class StatusTracker {
   }
 
   #activate(): void {
-    if (this.hasEnded) return;
+    if (this.#hasEnded) return;
     if (!this.#loading) this.#counter?.setEditTracking(this.#editTracking);
     this.#recount();
     this.#save();
@@ -323,7 +331,7 @@ export class StatusTracker {
   get #editTracking(): EditTracking {
     // A one-shot replication waits for its last count, so further edits must not start new ones.
     const isCompleting = !this.#isLive && this.#transferState === 'up-to-date';
-    if (this.hasEnded || isCompleting) return 'off';
+    if (this.#hasEnded || isCompleting) return 'off';
     const isPulling = this.#directions.some(({ isPush, state }) => !isPush && state === 'syncing');
     return isPulling ? 'poll' : 'feed';
   }
@@ -352,7 +360,7 @@ export class StatusTracker {
     const counter = this.#counter;
     if (this.#transferState !== 'up-to-date' || !counter) return this.#transferState;
     // After the end, `pendingUploads` can no longer show that documents were denied.
-    if (this.hasEnded)
+    if (this.#hasEnded)
       return counter.isUpToDate && !counter.hasFoundPending ? 'up-to-date' : 'stopped';
     if (counter.isUpToDate) return 'up-to-date';
     // Do not show `syncing` for a moment if a sync starts with nothing to do.

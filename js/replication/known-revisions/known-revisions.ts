@@ -1,8 +1,9 @@
 // The owner of what a server is known to have, for one pair of databases. Both directions of a `sync`
-// share it, and it is the only place that reacts to a restore.
+// share it, and it is the core's only place that reacts to a restore.
 //
 // - A pull adds the revisions that it writes (pulled-revisions.ts).
 // - Each attempt collects what its next checkpoint has to confirm (unconfirmed-revisions.ts).
+import { hasStatus } from '../../core/errors.js';
 import { builtinReadSize } from '../../core/options.js';
 import type { Database } from '../../databases/database.js';
 import { isRemote } from '../../databases/remote-database.js';
@@ -39,9 +40,8 @@ export class KnownRevisions {
   readonly #detectors = new WeakMap<Database, RestoreDetector>();
   /** The replication ID of the push, if that keeps a checkpoint in both databases. */
   #pushCheckpointId: string | undefined;
-  /** What has happened since the push has completed, if it has. */
-  #sincePush: { hasRetried: boolean; hasSeenRestore: boolean } | undefined;
-  #isPushLost = false;
+  /** A completed push is in doubt once the pull has had to start again. */
+  #pushState: 'running' | 'complete' | 'inDoubt' | 'lost' = 'running';
 
   constructor(pair: ServerPair | undefined) {
     this.#pair = pair;
@@ -50,7 +50,7 @@ export class KnownRevisions {
 
   /** Returns the hooks with which this object follows a new attempt. */
   attach({ source, options }: Pick<TransferContext, 'source' | 'options'>): Hooks {
-    if (this.#sincePush) this.#sincePush.hasRetried = true;
+    if (this.#pushState === 'complete') this.#pushState = 'inDoubt';
     if (!this.#pulled) return {};
     if (source.isRemote) return recordPulls(this.#pulled, options);
     return {
@@ -79,53 +79,55 @@ export class KnownRevisions {
    * Whether the server still has the checkpoint of the latest pull. If not, it has probably lost
    * revisions, which should be uploaded before the edits that may depend on them. Never rejects.
    */
-  hasPullCheckpoint(): Promise<boolean> {
-    return this.#hasCheckpoint(this.#pulled?.checkpointId);
+  async hasPullCheckpoint(): Promise<boolean> {
+    return (await this.#compareCheckpoints(this.#pulled?.checkpointId)) === 'current';
   }
 
   recordPushComplete(): void {
-    if (this.#pair) this.#sincePush = { hasRetried: false, hasSeenRestore: false };
+    if (this.#pair) this.#pushState = 'complete';
   }
 
-  /** Whether the server may have lost a completed push, which cannot notice that. Never rejects. */
-  async mayHaveLostPush(): Promise<boolean> {
-    const { hasRetried = false, hasSeenRestore = false } = this.#sincePush ?? {};
-    const id = this.#pushCheckpointId;
-    // A repeated push that fails may leave a checkpoint, so the answer must not change back.
-    if (hasRetried || hasSeenRestore)
-      this.#isPushLost ||= id ? !(await this.#hasCheckpoint(id)) : hasSeenRestore;
-    return this.#isPushLost;
+  /** Whether the server has lost a completed push, which cannot notice that. Never rejects. */
+  async hasLostPush(): Promise<boolean> {
+    if (this.#pushState === 'inDoubt') {
+      const comparison = await this.#compareCheckpoints(this.#pushCheckpointId);
+      // That is final, because a repeated push may fail after it has written a checkpoint.
+      if (comparison === 'behind') this.#pushState = 'lost';
+    }
+    return this.#pushState === 'lost';
   }
 
-  /**
-   * Reacts to a sign that the server was restored. Afterwards, every push compares all its changes
-   * in order. For one that has completed, see {@link mayHaveLostPush}.
-   */
+  /** Reacts to a sign that the server was restored. Every push then compares its changes in order. */
   async handleRestore({ isConfirmed, hooks, restartOtherDirection }: RestoreSign): Promise<void> {
     if (!this.#pair) return;
-    this.recordRestore();
+    if (isConfirmed) this.recordLoss();
+    else this.#pulled?.clear();
     restartOtherDirection?.();
     await hooks.run((each) => each.onDoubt?.({ type: 'restored', isConfirmed }));
   }
 
-  /** The part of {@link handleRestore} for a restore that an extension has found by itself. */
-  recordRestore(): void {
-    if (this.#sincePush) this.#sincePush.hasSeenRestore = true;
+  /** Call this if the server was found to lack revisions that it has had. */
+  recordLoss(): void {
+    if (this.#pushState !== 'running') this.#pushState = 'lost';
     this.#pulled?.clear();
   }
 
-  /** Whether the server's checkpoint is as recent as the local one. False if a read fails. */
-  async #hasCheckpoint(id: string | undefined): Promise<boolean> {
-    if (!this.#pair || !id) return false;
+  /** Compares the server's checkpoint with the local one. Never rejects. */
+  async #compareCheckpoints(id: string | undefined): Promise<'current' | 'behind' | 'unknown'> {
+    if (!this.#pair || !id) return 'unknown';
     const { local, remote } = this.#pair;
     try {
       await waitForFinalCheckpoint(id);
       const localDoc: CheckpointDoc = await local.getCheckpoint(id);
-      const sharedEntry = findSharedEntry(await remote.getCheckpoint(id), localDoc);
-      return sharedEntry !== undefined && !isEarlier(sharedEntry, localDoc);
+      const remoteDoc = await remote.getCheckpoint(id).catch((error: unknown) => {
+        if (hasStatus(error, 404)) return undefined;
+        throw error;
+      });
+      const sharedEntry = findSharedEntry(remoteDoc, localDoc);
+      return sharedEntry && !isEarlier(sharedEntry, localDoc) ? 'current' : 'behind';
     } catch (error) {
       remote.log.debug('Checking an earlier checkpoint failed', error);
-      return false;
+      return 'unknown';
     }
   }
 }

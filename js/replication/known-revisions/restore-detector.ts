@@ -10,7 +10,7 @@
 //
 // For such a backup of the source, see checkpoints/feed-guard.ts. For pulled revisions, see echoes.ts.
 import { RestartRequiredError } from '../../core/restarts.js';
-import type { Sample } from '../../databases/common/transfer.js';
+import type { Sample } from '../../databases/common/write.js';
 import type { Database } from '../../databases/database.js';
 import { isRemote } from '../../databases/remote-database.js';
 import { findLoss, type Loss, type LossOptions } from '../../databases/server-checks.js';

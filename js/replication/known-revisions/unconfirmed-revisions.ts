@@ -1,6 +1,6 @@
 // What one attempt believes a server to have, until a checkpoint covers it: samples of its uploads
 // and diffs, and its echoes. A checkpoint asks for their confirmation, which fails after a restore.
-import type { Sample } from '../../databases/common/transfer.js';
+import type { Sample } from '../../databases/common/write.js';
 import type { Database } from '../../databases/database.js';
 import type { TransferContext } from '../../pipeline/context.js';
 import { prepareQuorumCheck } from '../../pipeline/transfer.js';

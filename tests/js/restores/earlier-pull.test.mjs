@@ -6,7 +6,7 @@ import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
-import { waitForEvent } from '../../support/record-events.mjs';
+import { waitFor, waitForEvent } from '../../support/record-events.mjs';
 import { assertPending, waitUntilUpToDate } from '../../support/extensions.mjs';
 import '../../support/virtual-time.mjs';
 
@@ -70,6 +70,25 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       assert.ok(database.docs.has('mine'));
       assert.equal(new Set(listDiffedIds()).size, 1);
       await assertPending(db, url, []);
+    });
+
+    test('so does a live sync whose pull has failed once', async (t) => {
+      const { couch, database, url, db, listDiffedIds } = await setup(t, PouchDB);
+      database.bulkDocs(makeDocs(1_000, NOTE_COUNT));
+      const sync = db.sync(url, { live: true, retry: true, batch_size: 600 });
+      await waitForEvent(sync, 'change');
+      const when = ({ path }) => /_bulk_get|_changes|note-/.test(path);
+      couch.faults.add({ when, times: Infinity, action: faults.status(403) });
+      await waitForEvent(sync.pull, 'requestError');
+      couch.faults.clear();
+      await waitForEvent(sync.pull, 'active');
+
+      await db.put({ _id: 'mine' });
+      await waitFor(t, () => database.docs.has('mine'));
+      sync.cancel();
+      await sync;
+
+      assert.ok(listDiffedIds().length <= 1);
     });
 
     test('so does a second one-shot sync', async (t) => {

@@ -574,6 +574,33 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     });
   }
 
+  test(`${variant}: a sync pauses only after its repeated push`, async (t) => {
+    const { database, sync } = await restoreAfterPush(t, PouchDB);
+
+    await waitForEvent(sync.pull, 'paused', (error) => !error);
+
+    assert.ok(database.docs.has('shared'));
+    await sync;
+  });
+
+  test(`${variant}: a sync completes if it cannot check its push after a retry`, async (t) => {
+    const { couch, url } = await setupServer(t, { docs: 1 });
+    const db = createLocalDb(t, PouchDB);
+    await db.put({ _id: 'mine' });
+    couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: faults.status(500) });
+    const sync = db.sync(url, { retry: true });
+    await Promise.all([sync.push, waitForEvent(sync.pull, 'requestError')]);
+    const [{ path }] = couch.findRequests(/^PUT .*_local/);
+    couch.faults.clear();
+    const when = (request) => request.path === path;
+    const failure = couch.faults.add({ when, times: Infinity, action: faults.status(503) });
+
+    const { pull } = await sync;
+
+    assert.equal(pull.status, 'complete');
+    assert.equal(failure.hits, 1);
+  });
+
   test(`${variant}: a sync reports the denials of its repeated push`, async (t) => {
     const { couch, sync } = await restoreAfterPush(t, PouchDB);
     const action = faults.status(201, [{ id: 'shared', error: 'forbidden', reason: 'read-only' }]);
@@ -587,9 +614,9 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 
   test(`${variant}: cancelling a sync stops its repeated push`, async (t) => {
     const { couch, database, sync } = await restoreAfterPush(t, PouchDB);
-    await waitForEvent(sync.pull, 'paused', (error) => !error);
+    await waitForEvent(sync.pull, 'change');
     const action = { name: 'cancel', before: () => sync.cancel() };
-    couch.faults.add({ when: { path: /_local/ }, action });
+    couch.faults.add({ when: { path: /_revs_diff/ }, action });
 
     const { pull } = await sync;
     await sleep(CATCH_UP_MS);

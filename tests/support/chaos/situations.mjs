@@ -447,13 +447,42 @@ const shortLivedDocuments = fc.constant(
   }),
 );
 
+/**
+ * The push of a one-shot sync is complete, and its pull has failed. A second fault begins at the
+ * first download, because at a fixed time the backoffs would decide who meets it.
+ */
+const faultAfterPush = episode(
+  { isRestored: fc.boolean(), durationMs: fc.constantFrom(1000, 3000, 20_000) },
+  ({ isRestored, ...fields }) => [
+    { type: 'import', writer: 'server', count: 300, textBytes: 200 },
+    { type: 'backUp' },
+    { type: 'import', writer: 0, count: 1, textBytes: 200 },
+    { type: 'failRequests', fault: 'internalError', endpoint: '_changes', durationMs: 6000 },
+    { type: 'outage', ...fields, atRequest: '_bulk_get', afterMs: 60_000 },
+    ...(isRestored ? [{ type: 'restore', afterMs: 60_000 }] : []),
+  ],
+);
+
 /** The plugin chooses the size of its batches, and no status has to count the backlog. */
 const DEFAULT_SYNC = { ...LIVE_SYNC, batches: undefined, observesStatus: undefined };
 const OBSERVED_SYNC = { ...LIVE_SYNC, observesStatus: true, isLiveWithoutRetry: undefined };
 
 /** Like {@link combination}. It is drawn last, so that adding to it leaves most seeds as they are. */
 const laterCombination = weighted(
-  [182, fc.constant(undefined)],
+  [178, fc.constant(undefined)],
+  // After an earlier restore, the first `_bulk_get` would be a lookup of the push.
+  [
+    4,
+    combine(
+      {
+        call: { direction: 'sync', mode: 'retry', observesStatus: true },
+        past: { isRestored: undefined },
+        backlogs: [],
+      },
+      faultAfterPush,
+      -1,
+    ),
+  ],
   [2, combine({ call: OBSERVED_SYNC }, typingBeyondFault, 12_000)],
   [2, combine({ call: { direction: 'sync', mode: 'once' } }, renamedWhilePending, -1)],
   [2, combine({ call: { ...OBSERVED_SYNC, checkpoint: 'source' } }, pullDuringDiffFault, 12_000)],

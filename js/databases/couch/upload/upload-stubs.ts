@@ -16,7 +16,7 @@ import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get-results.
 import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc, LackingFiles } from '../../../protocol/types.js';
 import { toLackingFiles, totalStubBytes } from '../../common/attachments.js';
-import type { WriteRequest } from '../../common/transfer.js';
+import type { WriteRequest } from '../../common/write.js';
 import { lookUp } from '../job.js';
 import type { Server } from '../server/server.js';
 import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.js';

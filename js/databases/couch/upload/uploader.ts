@@ -16,7 +16,7 @@ import type {
   WriteFunction,
   WriteRequest,
   WriteTally,
-} from '../../common/transfer.js';
+} from '../../common/write.js';
 import { Job } from '../job.js';
 import type { PlannedRequest } from '../planned-request.js';
 import type { Server } from '../server/server.js';

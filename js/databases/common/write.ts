@@ -1,4 +1,4 @@
-// What the diffs and the writes of a database have in common.
+// The interface with which documents are written to a database, and the tally of its responses.
 import { isDenial } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import type { StatsCollector } from '../../core/stats.js';

@@ -13,7 +13,7 @@ import type { Checkpointer } from './checkpoints/checkpointer.js';
 /** The wait ends if the push makes no progress for this long. A filter may hide the last changes. */
 const MAX_STALL_MS = 500;
 
-export class PushProgress {
+export class PushPosition {
   readonly #local: LocalDatabase;
   readonly #changed = new Notifier();
   /** The local sequence that the push has reached, or `undefined` unless it waits for changes. */

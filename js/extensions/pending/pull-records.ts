@@ -1,0 +1,61 @@
+// Updates the upload records during one pass over the server's changes feed, so that what a pull
+// writes does not count as pending. push-tracker.ts does that for the other direction.
+import { type DiffResult, otherLeavesOfConflicts } from '../../protocol/diff-result.js';
+import { leavesOfAll, revisionOf } from '../../protocol/revisions.js';
+import type { Doc, DocLeaves, RevisionRef } from '../../protocol/types.js';
+import type { RemoteState } from './remote-state.js';
+
+/** Records the leaves that need no download, even if the server has denied them earlier. */
+export async function recordPullDiff(
+  state: RemoteState,
+  rows: DocLeaves[],
+  diff: DiffResult,
+): Promise<void> {
+  const isMissing = ({ id }: DocLeaves) => diff.missing.hasDocument(id);
+  const writeCount = leavesOfAll(rows.filter(isMissing)).length;
+  await recordPulled(state, otherLeavesOfConflicts(rows, diff), writeCount);
+  const present = leavesOfAll(rows.filter((row) => !isMissing(row)));
+  if (present.length === 0) return;
+  const recordStore = await state.recordStore();
+  await recordStore.record({ present });
+}
+
+/**
+ * Call this before documents are written, so that they never count as pending, not even in another
+ * tab. But not before they are downloaded: of revisions that never arrive, a restore check only
+ * knows the newest. Never rejects.
+ */
+export function recordDownload(state: RemoteState, docs: Doc[]): Promise<void> {
+  return recordPulled(state, docs.map(revisionOf), docs.length);
+}
+
+/**
+ * Call this whenever the pass has reached the end of the feed. Later, `revs_limit` may have pruned
+ * the revisions that it has written, which looks like a failed write. Never rejects.
+ */
+export async function confirmWrites(state: RemoteState): Promise<void> {
+  const onError = state.local.log.ignoreFailureOf('Confirming pulled revisions');
+  await state.findUnwritten().catch(onError);
+}
+
+/** @param writeCount - At most this many revisions are written until their documents are stored. */
+async function recordPulled(
+  state: RemoteState,
+  present: RevisionRef[],
+  writeCount: number,
+): Promise<void> {
+  const { local } = state;
+  if (present.length === 0) return;
+  try {
+    const opening = state.recordStore();
+    const [recordStore, updateSeq] = await Promise.all([opening, local.updateSeq()]);
+    // Estimate the local sequence after the write, at one sequence per revision. The hashes of
+    // these revisions are kept until the watermark reaches it, so it need not be exact.
+    await recordStore.record({ present, presentSeq: updateSeq + writeCount, isPulled: true });
+  } catch (error) {
+    local.log.warn(
+      'Recording pulled revisions failed; they are pending until the next push',
+      error,
+    );
+  }
+}
