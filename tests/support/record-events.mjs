@@ -1,6 +1,6 @@
 // Records the events and the outcome of a replication, and waits for events and conditions.
 
-import { trackWait } from './waiting.mjs';
+import { trackWait } from './pending-waits.mjs';
 
 /**
  * @typedef {object} EventRecord

@@ -7,7 +7,7 @@
 
 import { createHook } from 'node:async_hooks';
 import { beforeEach } from 'node:test';
-import { pendingWaits } from './waiting.mjs';
+import { pendingWaits } from './pending-waits.mjs';
 
 /** Many times as long as a test of the default suites takes on a busy machine. */
 const DEFAULT_TIMEOUT_MS = 120_000;

@@ -14,7 +14,8 @@ import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import '../../support/virtual-time.mjs';
 import { matchRequest, waitForRequest } from '../../support/replication.mjs';
-import { trackWait, waitWhile } from '../../support/waiting.mjs';
+import { trackWait } from '../../support/pending-waits.mjs';
+import { waitWhile } from '../../support/waiting.mjs';
 
 const { withWasm } = getPouchVariants(9);
 
