@@ -12,6 +12,8 @@ import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
 const NOTE_COUNT = 210;
+/** The revisions that a pull looks up when it resumes after a failure. */
+const RESTORE_SAMPLE_COUNT = 100;
 const FEED = { path: /_changes/ };
 const CHECKPOINT_READ = { method: 'GET', path: /_local/ };
 const CHECKPOINT_WRITE = { method: 'PUT', path: /_local/ };
@@ -72,7 +74,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await assertPending(db, url, []);
     });
 
-    test('so does a live sync whose pull has failed once', async (t) => {
+    test('a live sync whose pull has failed only adds a sample', async (t) => {
       const { couch, database, url, db, listDiffedIds } = await setup(t, PouchDB);
       database.bulkDocs(makeDocs(1_000, NOTE_COUNT));
       const sync = db.sync(url, { live: true, retry: true, batch_size: 600 });
@@ -88,10 +90,10 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       sync.cancel();
       await sync;
 
-      assert.ok(listDiffedIds().length <= 1);
+      assert.ok(listDiffedIds().length <= RESTORE_SAMPLE_COUNT + 1);
     });
 
-    test('so does a second one-shot sync', async (t) => {
+    test('a second one-shot sync only compares the edit', async (t) => {
       const { url, db, listDiffedIds } = await setup(t, PouchDB);
       await db.sync(url);
       await db.put({ ...(await db.get('note-00000')), text: 'edited' });
