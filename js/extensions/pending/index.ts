@@ -6,15 +6,20 @@ import { scopeOf, UNFILTERED_SCOPE } from '../../protocol/scope.js';
 import {
   type AttemptView,
   type Call,
+  type CallDirection,
   type Extension,
   pushOf,
 } from '../../replication/extension.js';
+import { awaitLater } from '../../util/async.js';
 import { pendingUploadsOf } from './find-pending.js';
 import { confirmWrites, recordDownload, recordPullDiff } from './pull-records.js';
 import { mayServerHave, PushTracker } from './push-tracker.js';
 import { RemoteState } from './remote-state.js';
 
 const statesByCall = new WeakMap<Call, RemoteState>();
+
+/** The pulls that have written documents since they have last caught up. */
+const unfinishedPulls = new WeakSet<CallDirection>();
 
 export const pending: Extension = {
   describe: ({ directions }) => ({ pendingUploads: () => pendingUploadsOf(directions) }),
@@ -63,21 +68,32 @@ function createPushHooks(attempt: AttemptView, state: RemoteState): Hooks {
 }
 
 function createPullHooks(attempt: AttemptView, state: RemoteState): Hooks {
+  const { direction, context } = attempt;
+  let checking: Promise<void> | undefined;
   let confirming: Promise<void> | undefined;
   return {
-    afterStart: (start) => checkRecords(attempt, state, start),
+    async afterStart(start) {
+      await checkRecords(attempt, state, start);
+      // An earlier attempt has ended midway, and no checkpoint may cover what it has pulled last.
+      if (!unfinishedPulls.has(direction) || !start.sharesSession || start.wasServerBehind) return;
+      checking = awaitLater(state.checkForRestore({}));
+      if (context.source.needsSequentialRequests) await checking;
+    },
     afterDiff: (changes, diff) => recordPullDiff(state, changes, diff),
-    beforeWrite(docs) {
-      state.setPulling(true);
-      return recordDownload(state, docs);
+    async beforeWrite(docs) {
+      // The check samples the newest records, so it must not see those of this attempt.
+      await checking;
+      unfinishedPulls.add(direction);
+      await recordDownload(state, docs);
     },
     afterAdvance({ isCaughtUp }) {
       // This runs alongside the checkpoint.
       if (isCaughtUp) confirming = confirmWrites(state);
     },
-    afterCatchUp() {
-      state.setPulling(false);
-      return confirming;
+    async afterCatchUp() {
+      await checking;
+      unfinishedPulls.delete(direction);
+      await confirming;
     },
     async onDoubt(doubt) {
       if (doubt.type === 'restored')

@@ -49,9 +49,6 @@ export class RemoteState {
   readonly #onRestore: (() => void) | undefined;
   #recordStore: Promise<UploadRecordStore> | undefined;
   #interruptedPullCheck: Promise<void> | undefined;
-  #isPulling = false;
-  /** An attempt has failed while no checkpoint may have covered the latest pulled revisions. */
-  #wasPullInterrupted = false;
   #restoreCount = 0;
   #push: StartedPush | undefined;
 
@@ -96,12 +93,6 @@ export class RemoteState {
   reset(): void {
     this.#recordStore = undefined;
     this.#interruptedPullCheck = undefined;
-    this.#wasPullInterrupted = this.#isPulling;
-  }
-
-  /** @param isPulling - Whether revisions were pulled since the pull has last caught up. */
-  setPulling(isPulling: boolean): void {
-    this.#isPulling = isPulling;
   }
 
   /** Clears the upload records, because the server has lost documents. */
@@ -169,13 +160,13 @@ export class RemoteState {
   }
 
   /**
-   * Checks for a restore if a pull has failed midway, or a pulled revision was recorded but not
-   * written, because no checkpoint may cover those records. Runs once until {@link reset} is called. Never rejects.
+   * Checks for a restore if a pulled revision was recorded but not written, because no checkpoint
+   * may cover that record. Runs once until {@link reset} is called. Never rejects.
    */
   checkInterruptedPull(): Promise<void> {
     const check = async () => {
       const unwritten = await this.findUnwritten();
-      if (this.#wasPullInterrupted || unwritten.length > 0) await this.checkForRestore({});
+      if (unwritten.length > 0) await this.checkForRestore({});
     };
     this.#interruptedPullCheck ??= check().catch(
       this.local.log.ignoreFailureOf('Checking for a restore'),

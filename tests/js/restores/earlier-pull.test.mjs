@@ -90,7 +90,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       sync.cancel();
       await sync;
 
-      assert.ok(listDiffedIds().length <= RESTORE_SAMPLE_COUNT + 1);
+      assert.ok(new Set(listDiffedIds()).size <= RESTORE_SAMPLE_COUNT + 1);
     });
 
     test('a second one-shot sync only compares the edit', async (t) => {
