@@ -31,9 +31,15 @@ export function createChildController(parent: AbortSignal): AbortController {
   return controller;
 }
 
+class CancelledError extends Error {}
+
 /** The error of an operation that was aborted. PouchDB's replicator uses the same message. */
 export function cancelledError(): Error {
-  return new Error('cancelled');
+  return new CancelledError('cancelled');
+}
+
+export function isCancelled(error: unknown): boolean {
+  return error instanceof CancelledError;
 }
 
 export function throwIfAborted(signal: AbortSignal | undefined): void {

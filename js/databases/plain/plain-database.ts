@@ -35,6 +35,7 @@ import type {
 } from '../../protocol/types.js';
 import {
   fromCallback,
+  isCancelled,
   Notifier,
   onAbort,
   resolveWithin,
@@ -270,6 +271,8 @@ export class PlainDatabase
   }
 
   #recordFailure(error: unknown): void {
+    // The end of an attempt cancels its feed, which is no sign of an outage.
+    if (isCancelled(error)) return;
     markAsNetworkError(error);
     if (isThrottled(error)) this.slowDown();
     if (mayBeOutage(error) || isThrottled(error)) this.liveness.recordInterruption();
