@@ -157,6 +157,7 @@ test(
 
     await assert.rejects(verify(new withWasm(url), db), TypeError);
     await assert.rejects(verify(db, 'notes'), TypeError);
+    // @ts-expect-error PouchDB opens a URL with these options, so this one makes it local.
     await assert.rejects(verify(db, url, { adapter: 'memory' }), TypeError);
     // @ts-expect-error The type is wrong on purpose.
     await assert.rejects(verify(db, url, { repair: 'yes' }), TypeError);
