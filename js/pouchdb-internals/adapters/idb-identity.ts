@@ -4,6 +4,7 @@ import { DatabaseDeletedError, inspectError } from '../../core/errors.js';
 import { unrefTimer } from '../../platform/environment.js';
 import { startTimeout } from '../../platform/timers.js';
 import { getString } from '../../util/guards.js';
+import { getBuiltinMethod } from '../builtin-code.js';
 import type { PouchInstance } from '../members.js';
 import { getIndexedDbName, openExisting, promisifyRequest } from './indexed-db.js';
 
@@ -15,7 +16,7 @@ const WATCH_DURATION_MS = 5_000;
 
 const deletedInstances = new WeakSet<PouchInstance>();
 
-/** What `id()` returned at the first check of each instance. */
+/** What PouchDB's `id()` returned at the first check of each instance. */
 const originalIds = new WeakMap<PouchInstance, string | undefined>();
 
 /** Checks that are running, or whose result is still valid. */
@@ -66,8 +67,10 @@ async function checkAndWatch(db: PouchInstance, invalidate: () => void): Promise
 
 /** Returns `undefined` if the database was already deleted. */
 async function readOriginalId(db: PouchInstance): Promise<string | undefined> {
+  // An app's own `id()` need not return the stored ID.
+  const builtinId = getBuiltinMethod(db, 'id');
   try {
-    return await db.id();
+    return await (builtinId ? builtinId.call(db) : db.id());
   } catch (error) {
     // The `indexeddb` adapter aborts the upgrade when it reopens a database that was deleted.
     if (inspectError(error).name !== 'AbortError') throw error;
