@@ -1,5 +1,5 @@
 // Checks that a pull from other kinds of servers never needs more round trips than with the built-in
-// replicator either, and that the plain route needs at most a third of them for a backlog.
+// replicator either, and that the plain route needs only a part of them for a backlog.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -50,30 +50,41 @@ const SOURCES = {
 
 for (const [name, setupSource] of Object.entries(SOURCES)) describePulls(name, setupSource);
 
+/** The README's claim: the largest share of the built-in replicator's round trips, by options. */
+const PLAIN_ROUTE_SHARES = [
+  { options: {}, share: [1, 3] },
+  { options: { batch_size: 25 }, share: [2, 3] },
+  { options: { batch_size: 100 }, share: [2, 3] },
+  { options: { batch_size: 1_000 }, share: [2, 3] },
+];
+
 for (const way of ['from', 'to']) {
   for (const noteBytes of [100, 3_000]) {
-    test(`replicate.${way}() on the plain route needs a third of the round trips for 3,000 notes of ${noteBytes} bytes`, async (t) => {
-      const notes = makeDocs(3_000).map((note) => ({ ...note, text: 'x'.repeat(noteBytes) }));
-      async function measure(PouchDB) {
-        const { database, url } = await setupCouchDB(t);
-        const db = createLocalDb(t, PouchDB);
-        const [source, target] = way === 'to' ? [db, database] : [database, db];
-        await source.bulkDocs(notes);
-        // An empty target would need no diffs.
-        await target.put({ _id: 'other' });
-        return countRoundTrips(async () => {
-          const result = await db.replicate[way](url);
-          assert.equal(result.docs_written, notes.length);
-        });
-      }
+    for (const { options, share } of PLAIN_ROUTE_SHARES) {
+      const [numerator, denominator] = share;
+      test(`replicate.${way}(${JSON.stringify(options)}) on the plain route needs ${share.join('/')} of the round trips for 3,000 notes of ${noteBytes} bytes`, async (t) => {
+        const notes = makeDocs(3_000).map((note) => ({ ...note, text: 'x'.repeat(noteBytes) }));
+        async function measure(PouchDB) {
+          const { database, url } = await setupCouchDB(t);
+          const db = createLocalDb(t, PouchDB);
+          const [source, target] = way === 'to' ? [db, database] : [database, db];
+          await source.bulkDocs(notes);
+          // An empty target would need no diffs.
+          await target.put({ _id: 'other' });
+          return countRoundTrips(async () => {
+            const result = await db.replicate[way](url, options);
+            assert.equal(result.docs_written, notes.length);
+          });
+        }
 
-      const builtinCount = await measure(getPouchVariants(9).builtin);
-      const plainCount = await measure(getPouchVariants(9).withoutWasm);
+        const builtinCount = await measure(getPouchVariants(9).builtin);
+        const plainCount = await measure(getPouchVariants(9).withoutWasm);
 
-      const summary = `built-in: ${builtinCount}, plain route: ${plainCount}`;
-      t.diagnostic(summary);
-      assert.ok(plainCount <= builtinCount / 3, summary);
-    });
+        const summary = `built-in: ${builtinCount}, plain route: ${plainCount}`;
+        t.diagnostic(summary);
+        assert.ok(plainCount * denominator <= builtinCount * numerator, summary);
+      });
+    }
   }
 }
 

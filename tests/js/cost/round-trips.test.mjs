@@ -26,6 +26,9 @@ const COSTS = {
   'a first pull of 1,000 notes': { password: [5, 6, 9], token: [4, 5, 9] },
   'a first push of 80 notes': { password: [5, 6, 5], token: [4, 5, 5] },
   'a first push of 1,000 notes': { password: [6, 7, 7], token: [5, 6, 7] },
+  // The README and docs/troubleshooting.md compare these two.
+  'a first push of 2,000 notes': { password: [7, 8, 8], token: [6, 7, 8] },
+  'a first push of 2,000 notes in batches of 25': { password: [84, 86, 186], token: [84, 86, 186] },
   'reopening without news': { password: [0, 3, 5], token: [0, 2, 5] },
   'reopening with 10 new notes': { password: [3, 4, 7], token: [3, 4, 7] },
   'reopening with 500 new notes': { password: [5, 6, 10], token: [4, 5, 10] },
@@ -83,6 +86,8 @@ async function setupApp(t, authorization) {
       storedCount += (info.change ?? info).docs.length;
     });
     await sleep(SETTLE_MS);
+    // Small batches take longer.
+    while (performance.now() - storedAt < SETTLE_MS / 2) await sleep(SETTLE_MS);
     replication.cancel();
     assert.equal(storedCount, noteCount);
     const exchanges = link.exchanges.slice(earlierCount);
@@ -105,12 +110,12 @@ const firstPull =
     return measure(db.replicate.from(open()), count);
   };
 
-/** @type {(count: number) => Task} */
+/** @type {(count: number, options?: object) => Task} */
 const firstPush =
-  (count) =>
+  (count, options) =>
   async ({ db, open, measure }) => {
     await db.bulkDocs(makeDocs(count));
-    return measure(db.replicate.to(open()), count);
+    return measure(db.replicate.to(open(), options), count);
   };
 
 /** @type {(newCount: number, options?: object) => Task} */
@@ -128,6 +133,8 @@ const TASKS = {
   'a first pull of 1,000 notes': firstPull(1_000),
   'a first push of 80 notes': firstPush(80),
   'a first push of 1,000 notes': firstPush(1_000),
+  'a first push of 2,000 notes': firstPush(2_000),
+  'a first push of 2,000 notes in batches of 25': firstPush(2_000, { batch_size: 25 }),
   'reopening without news': reopening(0),
   'reopening with 10 new notes': reopening(10),
   'reopening with 500 new notes': reopening(500),
