@@ -126,10 +126,13 @@ export async function bulkGet(
  * installing the plugin, but only the plugin's replications write the records that it reads.
  *
  * A document is pending unless the server has confirmed all of its leaves. That includes denied
- * documents. It also includes those that were synced without the plugin, until {@link verify} or a
- * sync whose status is observed has compared them. Pulled documents do not count unless they were
- * edited since. Only {@link verify} can find documents that the server has lost since the last
- * sync.
+ * documents, and those that a cluster has accepted without a quorum. It also includes those that
+ * were synced without the plugin, until {@link verify} or a sync whose status is observed has
+ * compared them. Pulled documents do not count unless they were edited since. Only {@link verify}
+ * can find documents that the server has lost since the last sync.
+ *
+ * Like a checkpoint, it assumes that a filter always selects the same documents. If yours starts to
+ * select others, call {@link verify} with that filter.
  *
  * A design document does not count once the server has denied it, as CouchDB does with the indexes
  * of a user who is no admin. Neither does a leaf that a push has skipped because PouchDB has no body
@@ -155,6 +158,10 @@ export async function pendingUploads(
  * regardless of checkpoints. It reads both changes feeds in pages, and updates the records of
  * {@link pendingUploads}. It never creates the remote database, and works without installing the
  * plugin.
+ *
+ * With `repair`, it resends denied documents, recovers those that PouchDB's built-in replicator has
+ * skipped, and checks that a cluster has a write quorum. It also restores documents that were purged
+ * on either side. Without the filter of the sync, a repair transfers all documents.
  *
  * @param db - A local database.
  * @param remote - The remote database, or its URL.

@@ -36,7 +36,7 @@ export interface Options {
    * at least 65536. It covers the batch that is being written, which takes up about half of it at
    * most, prefetched documents, requests in flight, and a changes feed that includes documents. A
    * larger document is fetched alone. A page of changes without documents may take another quarter
-   * of this size, or 4,000 rows if that is more.
+   * of this size, or 4,000 rows if that is more. It counts JSON, and parsing takes more.
    *
    * @defaultValue 16777216 (16 MiB)
    */
@@ -73,7 +73,8 @@ export interface Options {
    * CORS `headers` must include `content-encoding`. If the server, a proxy or the platform does not
    * support it, or the remote database has a custom `fetch` without `transparentFetch`, uploads are
    * sent uncompressed, and the reason is logged to `logger`. For photos, compression wins back
-   * nearly all of the third that base64 adds. The option has no effect without the engine.
+   * nearly all of the third that base64 adds. Never set it with a service worker that transforms
+   * request bodies. The option has no effect without the engine.
    *
    * @defaultValue false
    */
@@ -83,6 +84,8 @@ export interface Options {
    * bodies of requests and responses on unchanged, as when they only add a token or record traces.
    * Attachments are then transferred as without them, and `compressUploads` applies. Never set it
    * for a function that encrypts bodies: it would get binary ones, and might send them unencrypted.
+   * Every request still goes through the function. If `fastSync.with()` sets the option, `false`
+   * exempts one replication.
    *
    * @defaultValue false
    */
@@ -112,9 +115,18 @@ export type WasmSource = BufferSource | string | URL | WebAssembly.Module;
 
 /**
  * Selects the documents of the `first` option. `limit` can be combined with either of the others.
+ * If the replication has a filter of its own, `doc_ids` and `selector` select nothing.
+ *
+ * These documents are not fetched a second time, and are not part of `change` events or
+ * `docs_written`. If fetching them fails, they arrive with the others, and there is no `first` event.
+ * The local database may have indexes and documents of its own. The event's `ids` then include the
+ * selected documents that it already had, even if they were since edited or deleted locally.
  */
 export interface First {
-  /** The number of most recently changed documents. */
+  /**
+   * The number of documents to take from the end of the server's changes feed. Those are the most
+   * recently changed ones, approximately if the database has several shards.
+   */
   limit?: number | undefined;
   /** The IDs of the documents. */
   doc_ids?: string[] | undefined;
@@ -144,6 +156,7 @@ export interface FilesLeft {
 /**
  * A summary of a replication for an app's status line. For `db.sync()`, it covers both directions.
  * A value that is not kept up to date is `null`. The last status says how the replication has ended.
+ * It can be read without a listener, right after `await sync`.
  */
 export interface Status {
   /**
@@ -151,9 +164,10 @@ export interface Status {
    * - `syncing`: documents are being transferred.
    * - `up-to-date`: no transfer is outstanding, and `pendingUploads` is current or `null`. That
    *   count includes denied documents, except design documents.
-   * - `offline`: the server cannot be reached.
+   * - `offline`: no request gets a response. If only some fail, the state is `error`.
    * - `error`: something else has failed; see `error`.
-   * - `stopped`: the replication was cancelled, or has completed while uploads may be pending.
+   * - `stopped`: the replication was cancelled, or has completed while uploads may be pending,
+   *   because they were denied, or saved after its push.
    *
    * With `retry`, the replication continues by itself after `offline` and `error`, except after
    * status 401 or 403, or if the local database was deleted.
@@ -162,7 +176,9 @@ export interface Status {
   /**
    * The estimated share of the bytes that is transferred, from 0 to 1. It starts at 0 whenever
    * there is something new to transfer, and is below 1 while the state is `syncing`. During a
-   * transfer, it only decreases if large attachments turn up that the estimate has missed.
+   * transfer, it only decreases if large attachments turn up that the estimate has missed. It
+   * continues after a reload. Downloads count while they arrive, and uploads when the server
+   * confirms them.
    */
   done: number;
   /**
@@ -203,6 +219,7 @@ export interface Status {
   /**
    * The error in the states `offline` and `error`. In `syncing`, it is that of a document which keeps
    * failing while others are transferred, or of a transfer that is tried again. Otherwise `null`.
+   * A failure is reported at most five seconds after it has begun.
    */
   error: StatusError | null;
 }
@@ -230,7 +247,10 @@ export interface Inspector<Statistics> {
   readonly status: Status;
   /** The statistics so far. */
   readonly stats: Statistics;
-  /** Returns the IDs of the documents that are not uploaded yet; see {@link pendingUploads}. */
+  /**
+   * Returns the IDs of the documents that are not uploaded yet. It calls {@link pendingUploads} with
+   * the filter of this replication.
+   */
   pendingUploads(): Promise<string[]>;
 }
 

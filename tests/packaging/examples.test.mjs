@@ -67,6 +67,19 @@ async function runInNode(t, source) {
   return runCommand(process.execPath, ['main.mjs'], projectDir);
 }
 
+/**
+ * Returns code that installs the plugin, and defines the `db` and the `url` of docs/usage.md.
+ *
+ * @param {{ url: string }} couch
+ */
+function setUpApp(couch) {
+  return `import PouchDB from 'pouchdb';
+    import fastSync from 'pouchdb-fast-sync';
+    PouchDB.plugin(fastSync);
+    const db = new PouchDB('notes');
+    const url = '${couch.url}/notes';`;
+}
+
 /** @param {string} path - Relative to the repository root. */
 function readRepoFile(path) {
   return readFile(join(REPO_DIR, path), 'utf8');
@@ -201,11 +214,7 @@ test('the status example shows "Up to date", and the pendingUploads() example wa
   // Both examples use variables that the app is expected to define: `db`, `url` and `statusLine`.
   const projectDir = await createViteProject(
     t,
-    `import PouchDB from 'pouchdb';
-    import fastSync from 'pouchdb-fast-sync';
-    PouchDB.plugin(fastSync);
-    const db = new PouchDB('notes');
-    const url = '${couch.url}/notes';
+    `${setUpApp(couch)}
     const statusLine = document.body;
     const statusTexts = new Set();
     {
@@ -288,26 +297,99 @@ test('the example of the "logger" option writes to the console', async (t) => {
   const couch = await startSeededServer(t);
   const output = await runInNode(
     t,
-    `import PouchDB from 'pouchdb';
-    import fastSync from 'pouchdb-fast-sync';
-    PouchDB.plugin(fastSync);
-    const db = new PouchDB('notes');
-    const url = '${couch.url}/notes';
-    await ${usage.extract('logger: console')}
+    `${setUpApp(couch)}
+    ${usage.extract('logger: console')}
     process.exit();`,
   );
   assert.match(output, /^pouchdb-fast-sync .*\/notes pull: /m);
+  assert.match(output, /total: \d/);
+});
+
+test('the example with another plugin keeps its handlers and the engine', async (t) => {
+  const couch = await startSeededServer(t);
+  const output = await runInNode(
+    t,
+    `import PouchDB from 'pouchdb';
+    import fastSync from 'pouchdb-fast-sync';
+    ${usage.extract('transform-pouch')}
+    db.transform({ incoming: (doc) => ({ ...doc, isTransformed: true }) });
+    const pull = db.replicate.from('${couch.url}/notes');
+    await pull;
+    console.log(pull.fastSync.stats.withoutEngine, (await db.get('note-1')).isTransformed);`,
+  );
+  assert.equal(output, 'null true\n');
+});
+
+test('the example of the "filesLast" option counts the files that are left', async (t) => {
+  const couch = await startSeededServer(t);
+  couch.db('notes').bulkDocs(['a', 'b'].map((id) => makeFileDoc(id, 300_000)));
+  const output = await runInNode(
+    t,
+    `${setUpApp(couch)}
+    const statusLine = {};
+    ${usage.extract('filesLast: true')}
+    sync.on('status', ({ state }) => {
+      console.log(statusLine.textContent);
+      if (state === 'up-to-date') process.exit();
+    });`,
+  );
+  assert.match(output, /^Notes are ready, 2 files to go$/m);
+});
+
+test('the example for several tabs refreshes its list for each pulled document', async (t) => {
+  const couch = await startSeededServer(t);
+  const output = await runInNode(
+    t,
+    `${setUpApp(couch)}
+    const ids = new Set();
+    function refreshList({ id }) {
+      if (ids.add(id).size < ${SEEDED_LEAF_COUNT}) return;
+      console.log(ids.size);
+      process.exit();
+    }
+    ${usage.extract('refreshList')}`,
+  );
+  assert.equal(output, `${SEEDED_LEAF_COUNT}\n`);
+});
+
+test('the example of the "transparentFetch" option sends its token with each request', async (t) => {
+  const couch = await startSeededServer(t);
+  const refusal = couch.faults.add({
+    when: ({ headers }) => headers.authorization !== 'Bearer secret',
+    times: Infinity,
+    action: faults.status(401, { error: 'unauthorized', reason: 'no token' }),
+  });
+  const output = await runInNode(
+    t,
+    `${setUpApp(couch)}
+    const token = 'secret';
+    ${usage.extract('transparentFetch: true')}
+    console.log((await sync).pull.docs_written);`,
+  );
+  assert.equal(output, `${SEEDED_LEAF_COUNT}\n`);
+  assert.equal(refusal.hits, 0);
+});
+
+test('the example of the "compressUploads" option sends fewer bytes than the note has', async (t) => {
+  const couch = await startSeededServer(t);
+  const text = 'text '.repeat(20_000);
+  const output = await runInNode(
+    t,
+    `${setUpApp(couch)}
+    await db.put({ _id: 'local-note', text: '${text}' });
+    ${usage.extract('compressUploads: true')}
+    await sync;
+    console.log(sync.fastSync.stats.push.bytesSent);`,
+  );
+  assert.ok(couch.db('notes').get('local-note'));
+  assert.ok(Number(output) < text.length / 3, output);
 });
 
 test('the example of the "first" option can read the documents that its event lists', async (t) => {
   const couch = await startSeededServer(t);
   const output = await runInNode(
     t,
-    `import PouchDB from 'pouchdb';
-    import fastSync from 'pouchdb-fast-sync';
-    PouchDB.plugin(fastSync);
-    const db = new PouchDB('notes');
-    const url = '${couch.url}/notes';
+    `${setUpApp(couch)}
     const showNotes = async (ids) => {
       const { rows } = await db.allDocs({ keys: ids });
       console.log(ids.length, rows.every(({ error }) => !error));
