@@ -49,7 +49,7 @@ function withOptions(options: Options): (PouchDB: unknown) => void {
  * @throws `TypeError` from `PouchDB.plugin(fastSync)` if this PouchDB has no replication. Install
  *   `pouchdb-replication` first.
  * @example
- * ```js
+ * ```ts
  * import PouchDB from 'pouchdb';
  * import fastSync from 'pouchdb-fast-sync';
  *
@@ -80,6 +80,15 @@ export default fastSync;
  *   or any attachment cannot be read.
  * @throws `Error` with the message `cancelled` if `state.cancelled` was set.
  * @throws `Error` in a browser that is too old for the plugin.
+ * @example
+ * ```ts
+ * import { getDocs } from 'pouchdb-fast-sync';
+ *
+ * const diffs = await db.revsDiff({ 'note-1': ['2-7c4e'] });
+ * const { ok, docs } = await getDocs(remote, db, diffs, { cancelled: false });
+ * if (!ok) throw new Error('The server could not read every revision');
+ * await db.bulkDocs(docs, { new_edits: false });
+ * ```
  */
 export function getDocs<Content extends object = object>(
   src: PouchDB.Database<Content>,
@@ -108,6 +117,12 @@ export async function getDocs(
  * @throws The same errors as `db.bulkGet()`. If the engine finds that the password is wrong, the
  *   call rejects with status 401, even where `db.bulkGet()` would report it for each entry.
  * @see https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-get
+ * @example
+ * ```ts
+ * import { bulkGet } from 'pouchdb-fast-sync';
+ *
+ * const { results } = await bulkGet(remote, { docs: [{ id: 'note-1' }], revs: true });
+ * ```
  */
 export function bulkGet<Content extends object = object>(
   db: PouchDB.Database<Content>,
@@ -143,6 +158,13 @@ export async function bulkGet(
  * @param options - The filter of the replication that uploads, if it has one.
  * @throws `TypeError` unless `db` is local and `remote` is remote.
  * @throws `Error` in a browser that is too old for the plugin.
+ * @example
+ * ```ts
+ * import { pendingUploads } from 'pouchdb-fast-sync';
+ *
+ * const ids = await pendingUploads(db, url);
+ * if (ids.length > 0) console.log(`${ids.length} notes are not uploaded yet.`);
+ * ```
  */
 export async function pendingUploads(
   db: PouchDB.Database<object>,
@@ -172,6 +194,14 @@ export async function pendingUploads(
  * @throws {@link FastSyncError} if a database fails.
  * @throws The signal's reason if it aborts.
  * @throws `Error` in a browser that is too old for the plugin.
+ * @example
+ * ```ts
+ * import { verify } from 'pouchdb-fast-sync';
+ *
+ * // Stop all edits first, also in other tabs.
+ * const { missingOnRemote } = await verify(db, url, { repair: true });
+ * if (missingOnRemote.length === 0) await db.destroy();
+ * ```
  */
 export async function verify(
   db: PouchDB.Database<object>,
@@ -194,6 +224,13 @@ export async function verify(
  * @param options - The headers of the failed request, and a signal.
  * @returns The reason, or `null` if the server can be reached now. Outside of browsers it is always
  *   `null`, because errors there already name the reason.
+ * @example
+ * ```ts
+ * import { whyUnreachable } from 'pouchdb-fast-sync';
+ *
+ * const reason = await whyUnreachable('https://couch.example.com/notes');
+ * if (reason) console.error(reason.message);
+ * ```
  */
 export async function whyUnreachable(
   url: string,

@@ -4,16 +4,31 @@
 // The types of the public API. The package's declarations and docs/api.md are generated from this
 // file and from index.ts.
 
-/** The plugin, as `PouchDB.plugin()` takes it. */
+/**
+ * The plugin, as `PouchDB.plugin()` takes it.
+ *
+ * @example
+ * ```ts
+ * import fastSync, { type FastSync } from 'pouchdb-fast-sync';
+ *
+ * const plugin: FastSync = fastSync;
+ * PouchDB.plugin(plugin);
+ * ```
+ */
 export interface FastSync {
   /** Installs the plugin with its default options. `PouchDB.plugin(fastSync)` calls this. */
   (PouchDB: unknown): void;
   /**
-   * Returns the plugin with options for every replication:
-   * `PouchDB.plugin(fastSync.with({ concurrency: 2 }))`. The options of a single replication take
+   * Returns the plugin with options for every replication. The options of a single replication take
    * precedence.
    *
    * @throws `TypeError` if an option is unknown or invalid. The message says what is allowed.
+   * @example
+   * ```ts
+   * import fastSync from 'pouchdb-fast-sync';
+   *
+   * PouchDB.plugin(fastSync.with({ concurrency: 2 }));
+   * ```
    */
   with(options: Options): (PouchDB: unknown) => void;
 }
@@ -21,6 +36,14 @@ export interface FastSync {
 /**
  * The plugin's options. An unknown option or an invalid value throws a `TypeError`, either from
  * `fastSync.with()` or from the call that starts the replication.
+ *
+ * @example
+ * ```ts
+ * import fastSync, { type Options } from 'pouchdb-fast-sync';
+ *
+ * const options: Options = { filesLast: true, maxBufferBytes: 4e6 };
+ * PouchDB.plugin(fastSync.with(options));
+ * ```
  */
 export interface Options {
   /**
@@ -107,10 +130,30 @@ export interface Options {
   wasm?: WasmSource | undefined;
 }
 
-/** The options of a single replication: all except `wasm`. */
+/**
+ * The options of a single replication: all except `wasm`.
+ *
+ * @example
+ * ```ts
+ * import type { ReplicationOptions } from 'pouchdb-fast-sync';
+ *
+ * const options: ReplicationOptions = { compressUploads: true };
+ * db.sync(url, { fastSync: options });
+ * ```
+ */
 export type ReplicationOptions = Omit<Options, 'wasm'>;
 
-/** The engine's WebAssembly as bytes, as a URL, or as a compiled module. */
+/**
+ * The engine's WebAssembly as bytes, as a URL, or as a compiled module.
+ *
+ * @example
+ * ```ts
+ * import fastSync, { type WasmSource } from 'pouchdb-fast-sync/slim';
+ *
+ * const wasm: WasmSource = '/assets/engine.wasm';
+ * PouchDB.plugin(fastSync.with({ wasm }));
+ * ```
+ */
 export type WasmSource = BufferSource | string | URL | WebAssembly.Module;
 
 /**
@@ -121,6 +164,14 @@ export type WasmSource = BufferSource | string | URL | WebAssembly.Module;
  * `docs_written`. If fetching them fails, they arrive with the others, and there is no `first` event.
  * The local database may have indexes and documents of its own. The event's `ids` then include the
  * selected documents that it already had, even if they were since edited or deleted locally.
+ *
+ * @example
+ * ```ts
+ * import type { First } from 'pouchdb-fast-sync';
+ *
+ * const first: First = { selector: { type: 'note' }, limit: 200 };
+ * db.sync(url, { fastSync: { first } });
+ * ```
  */
 export interface First {
   /**
@@ -137,6 +188,14 @@ export interface First {
 /**
  * The part of `console` that the `logger` option uses. Each call has one string argument. Messages
  * may contain document IDs, but never credentials. Their wording is not part of the API.
+ *
+ * @example
+ * ```ts
+ * import type { Logger } from 'pouchdb-fast-sync';
+ *
+ * const logger: Logger = { debug() {}, warn: (message) => console.warn(message) };
+ * db.sync(url, { fastSync: { logger } });
+ * ```
  */
 export interface Logger {
   /** Receives routine events. There are several for each batch. */
@@ -145,7 +204,19 @@ export interface Logger {
   warn(message: string): void;
 }
 
-/** The large attachments that a replication has yet to transfer. */
+/**
+ * The large attachments that a replication has yet to transfer.
+ *
+ * @example
+ * ```ts
+ * import type { FilesLeft } from 'pouchdb-fast-sync';
+ *
+ * const describe = ({ count, bytes }: FilesLeft) => `${count} files, ${Math.ceil(bytes / 1e6)} MB`;
+ * db.sync(url).on('status', ({ filesLeft }) => {
+ *   if (filesLeft) console.log(describe(filesLeft));
+ * });
+ * ```
+ */
 export interface FilesLeft {
   /** The number of attachments: at least 1. */
   count: number;
@@ -157,6 +228,15 @@ export interface FilesLeft {
  * A summary of a replication for an app's status line. For `db.sync()`, it covers both directions.
  * A value that is not kept up to date is `null`. The last status says how the replication has ended.
  * It can be read without a listener, right after `await sync`.
+ *
+ * @example
+ * ```ts
+ * import type { Status } from 'pouchdb-fast-sync';
+ *
+ * db.sync(url).on('status', ({ state, done }: Status) => {
+ *   console.log(state === 'syncing' ? `${Math.floor(done * 100)} %` : state);
+ * });
+ * ```
  */
 export interface Status {
   /**
@@ -224,7 +304,19 @@ export interface Status {
   error: StatusError | null;
 }
 
-/** The error of a {@link Status}. It comes from the plugin, PouchDB, or the app's own `fetch`. */
+/**
+ * The error of a {@link Status}. It comes from the plugin, PouchDB, or the app's own `fetch`.
+ *
+ * @example
+ * ```ts
+ * import type { StatusError } from 'pouchdb-fast-sync';
+ *
+ * const needsLogin = (error: StatusError) => error.status === 401;
+ * db.sync(url).on('status', ({ error }) => {
+ *   if (error && needsLogin(error)) console.log('Please log in again.');
+ * });
+ * ```
+ */
 export interface StatusError extends Error {
   /**
    * An {@link ErrorCode} for the plugin's errors. Other errors have none, or keep their own, such as
@@ -235,13 +327,47 @@ export interface StatusError extends Error {
   readonly status?: number | undefined;
 }
 
-/** Receives the IDs of the documents that the `first` option has written. */
+/**
+ * Receives the IDs of the documents that the `first` option has written.
+ *
+ * @example
+ * ```ts
+ * import type { FirstListener } from 'pouchdb-fast-sync';
+ *
+ * const showNotes: FirstListener = async ({ ids }) => {
+ *   console.log(await db.allDocs({ keys: ids, include_docs: true }));
+ * };
+ * db.sync(url, { fastSync: { first: { limit: 200 } } }).on('first', showNotes);
+ * ```
+ */
 export type FirstListener = (first: { ids: string[] }) => unknown;
 
-/** Receives the new status. Remove it with `removeListener`: not every build of PouchDB has `off`. */
+/**
+ * Receives the new status. Remove it with `removeListener`: not every build of PouchDB has `off`.
+ *
+ * @example
+ * ```ts
+ * import type { StatusListener } from 'pouchdb-fast-sync';
+ *
+ * const showState: StatusListener = ({ state }) => console.log(state);
+ * const sync = db.sync(url, { live: true }).on('status', showState);
+ * // Later:
+ * sync.removeListener('status', showState);
+ * ```
+ */
 export type StatusListener = (status: Status) => unknown;
 
-/** The `fastSync` property of a replication or a sync. */
+/**
+ * The `fastSync` property of a replication or a sync.
+ *
+ * @example
+ * ```ts
+ * import type { Inspector, SyncStats } from 'pouchdb-fast-sync';
+ *
+ * const inspector: Inspector<SyncStats> | undefined = db.sync(url).fastSync;
+ * console.log(inspector?.status.state, await inspector?.pendingUploads());
+ * ```
+ */
 export interface Inspector<Statistics> {
   /** The current status. Reading it starts the counting of pending uploads. */
   readonly status: Status;
@@ -254,7 +380,19 @@ export interface Inspector<Statistics> {
   pendingUploads(): Promise<string[]>;
 }
 
-/** The statistics of one direction. They never contain credentials. */
+/**
+ * The statistics of one direction. They never contain credentials.
+ *
+ * @example
+ * ```ts
+ * import type { Stats } from 'pouchdb-fast-sync';
+ *
+ * const pull = db.replicate.from(url);
+ * await pull;
+ * const stats: Stats | undefined = pull.fastSync?.stats;
+ * if (stats) console.log(stats.withoutEngine ?? `${stats.bytes} bytes with the engine`);
+ * ```
+ */
 export interface Stats {
   /**
    * Why PouchDB's own methods send the requests, without the engine. It is `null` if the engine is
@@ -288,6 +426,16 @@ export interface Stats {
 /**
  * Durations in milliseconds. The stages overlap each other and the download of documents, so they
  * do not add up to `total`.
+ *
+ * @example
+ * ```ts
+ * import type { Times } from 'pouchdb-fast-sync';
+ *
+ * const pull = db.replicate.from(url);
+ * await pull;
+ * const ms: Times | undefined = pull.fastSync?.stats.ms;
+ * if (ms) console.log(`Writing took ${ms.write} of ${ms.total} ms`);
+ * ```
  */
 export interface Times {
   /** From the start of the replication to its end, or until now. */
@@ -300,7 +448,19 @@ export interface Times {
   write: number;
 }
 
-/** The statistics of `db.sync()`. */
+/**
+ * The statistics of `db.sync()`.
+ *
+ * @example
+ * ```ts
+ * import type { SyncStats } from 'pouchdb-fast-sync';
+ *
+ * const sync = db.sync(url);
+ * await sync;
+ * const stats: SyncStats | undefined = sync.fastSync?.stats;
+ * if (stats) console.log(`${stats.push.docsWritten} up, ${stats.pull.docsWritten} down`);
+ * ```
+ */
 export interface SyncStats {
   /** From the first database to the second. */
   push: Stats;
@@ -308,7 +468,19 @@ export interface SyncStats {
   pull: Stats;
 }
 
-/** The stable codes of {@link FastSyncError}. docs/troubleshooting.md explains each of them. */
+/**
+ * The stable codes of {@link FastSyncError}. docs/troubleshooting.md explains each of them.
+ *
+ * @example
+ * ```ts
+ * import type { ErrorCode } from 'pouchdb-fast-sync';
+ *
+ * const STORAGE_FULL: ErrorCode = 'fast_sync_storage_full';
+ * db.sync(url).on('status', ({ error }) => {
+ *   if (error?.code === STORAGE_FULL) console.log('Please free some space.');
+ * });
+ * ```
+ */
 export type ErrorCode =
   | 'fast_sync_network'
   | 'fast_sync_cors'
@@ -325,7 +497,19 @@ export type ErrorCode =
   | 'fast_sync_database_closed'
   | 'fast_sync_database_silent';
 
-/** The result of {@link getDocs}. */
+/**
+ * The result of {@link getDocs}.
+ *
+ * @example
+ * ```ts
+ * import type { GetDocsResult } from 'pouchdb-fast-sync';
+ *
+ * async function store({ ok, docs }: GetDocsResult<{ text: string }>) {
+ *   if (!ok) throw new Error('The server could not read every revision');
+ *   await db.bulkDocs(docs, { new_edits: false });
+ * }
+ * ```
+ */
 export interface GetDocsResult<Content extends object> {
   /**
    * `false` if `bulkGet` has an error for a revision, as CouchDB does for one that it lacks. As in
@@ -340,7 +524,17 @@ export interface GetDocsResult<Content extends object> {
   docs: Array<PouchDB.Core.Document<Content> & PouchDB.Core.GetMeta>;
 }
 
-/** The options of {@link bulkGet}. They are the same as those of `db.bulkGet()`. */
+/**
+ * The options of {@link bulkGet}. They are the same as those of `db.bulkGet()`.
+ *
+ * @example
+ * ```ts
+ * import { bulkGet, type BulkGetOptions } from 'pouchdb-fast-sync';
+ *
+ * const options: BulkGetOptions = { docs: [{ id: 'photo-1' }], attachments: true, binary: true };
+ * const { results } = await bulkGet(remote, options);
+ * ```
+ */
 export interface BulkGetOptions {
   /** The documents to fetch. Without `rev`, CouchDB returns the winning revision. */
   docs: Array<{ id: string; rev?: string | undefined }>;
@@ -357,6 +551,14 @@ export interface BulkGetOptions {
 /**
  * The options of {@link verify}, in addition to `filter`, `query_params`, `view`, `selector`,
  * `doc_ids`, `push` and `pull`.
+ *
+ * @example
+ * ```ts
+ * import { verify, type VerifyOptions } from 'pouchdb-fast-sync';
+ *
+ * const options: VerifyOptions = { repair: true, signal: AbortSignal.timeout(60_000) };
+ * await verify(db, url, options);
+ * ```
  */
 export interface VerifyOptions {
   /**
@@ -372,7 +574,17 @@ export interface VerifyOptions {
   onProgress?: ((progress: VerifyProgress) => void) | undefined;
 }
 
-/** The progress of {@link verify} in one direction. */
+/**
+ * The progress of {@link verify} in one direction.
+ *
+ * @example
+ * ```ts
+ * import { verify, type VerifyProgress } from 'pouchdb-fast-sync';
+ *
+ * const onProgress = ({ direction, checked }: VerifyProgress) => console.log(direction, checked);
+ * await verify(db, url, { onProgress });
+ * ```
+ */
 export interface VerifyProgress {
   /**
    * `pull` comes first, and looks up the server's leaves locally. `push` then looks up the local
@@ -387,7 +599,17 @@ export interface VerifyProgress {
   missing: number;
 }
 
-/** The result of {@link verify}. Both lists are sorted. */
+/**
+ * The result of {@link verify}. Both lists are sorted.
+ *
+ * @example
+ * ```ts
+ * import { verify, type VerifyResult } from 'pouchdb-fast-sync';
+ *
+ * const { missingOnLocal, missingOnRemote }: VerifyResult = await verify(db, url);
+ * console.log(`${missingOnLocal.length} to download, ${missingOnRemote.length} to upload`);
+ * ```
+ */
 export interface VerifyResult {
   /** The IDs of the documents with a leaf that the local database lacks. */
   missingOnLocal: string[];
@@ -399,7 +621,17 @@ export interface VerifyResult {
   missingOnRemote: string[];
 }
 
-/** The options of {@link whyUnreachable}. */
+/**
+ * The options of {@link whyUnreachable}.
+ *
+ * @example
+ * ```ts
+ * import { whyUnreachable, type WhyUnreachableOptions } from 'pouchdb-fast-sync';
+ *
+ * const options: WhyUnreachableOptions = { headers: { authorization: 'Bearer my-token' } };
+ * console.log(await whyUnreachable(url, options));
+ * ```
+ */
 export interface WhyUnreachableOptions {
   /** The headers of the request that failed, such as `authorization`. */
   headers?: Record<string, string> | Array<[string, string]> | undefined;
@@ -407,7 +639,17 @@ export interface WhyUnreachableOptions {
   signal?: AbortSignal | undefined;
 }
 
-/** The result of {@link whyUnreachable}. */
+/**
+ * The result of {@link whyUnreachable}.
+ *
+ * @example
+ * ```ts
+ * import { whyUnreachable, type UnreachableReason } from 'pouchdb-fast-sync';
+ *
+ * const reason: UnreachableReason | null = await whyUnreachable(url);
+ * if (reason?.code === 'fast_sync_cors') console.error(reason.message);
+ * ```
+ */
 export interface UnreachableReason {
   /**
    * - `fast_sync_cors`: the server responds, but does not let the page read the response. A proxy's

@@ -20,6 +20,17 @@ interface ErrorDetails {
 /**
  * An error of the plugin, with which a replication rejects, or which it emits. All other errors
  * come from PouchDB or from the app's own `fetch`. It never contains credentials.
+ *
+ * @example
+ * ```ts
+ * import type { FastSyncError } from 'pouchdb-fast-sync';
+ *
+ * // The class is only exported as a type, so check the `code` instead of using `instanceof`.
+ * await db.replicate.from(url).catch((error: Partial<FastSyncError>) => {
+ *   if (error.code !== 'fast_sync_row') throw error;
+ *   console.error(`The server cannot read ${error.id}`);
+ * });
+ * ```
  */
 export class FastSyncError extends Error {
   /**

@@ -1,6 +1,7 @@
 // Runs the code examples of the README and the docs in the environments that they are written for:
 // a new Vite project, Node, and the TypeScript compiler in strict mode.
-// The examples of docs/recipes.md are tested in recipes.test.mjs.
+// The examples of docs/recipes.md are tested in recipes.test.mjs, those of docs/existing-app.md in
+// existing-app.test.mjs, and those of docs/api.md in types.test.mjs.
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
@@ -181,11 +182,9 @@ test('the README example syncs in Node', async (t) => {
   assert.equal(output, `${SEEDED_DOC_COUNT}\n`);
 });
 
-test('the README and API reference examples compile with strict TypeScript', async (t) => {
-  const apiReference = await Examples.load('docs/api.md');
+test('the README example compiles with strict TypeScript', async (t) => {
   const projectDir = await createTempProject(t, {
     'main.ts': readme.extract('// main.js') + readme.extract('const bar'),
-    'reference.ts': apiReference.extract('await db.replicate.from'),
   });
   const tsc = await resolveDependencyFile('typescript/bin/tsc');
   const flags = [
@@ -193,7 +192,7 @@ test('the README and API reference examples compile with strict TypeScript', asy
     ...['--target', 'es2022', '--module', 'esnext', '--moduleResolution', 'bundler'],
     ...['--types', 'pouchdb', '--pretty', 'false'],
   ];
-  await runCommand(process.execPath, [tsc, ...flags, 'main.ts', 'reference.ts'], projectDir);
+  await runCommand(process.execPath, [tsc, ...flags, 'main.ts'], projectDir);
 });
 
 test('the verify() example uploads the last edit before it destroys the database', async (t) => {

@@ -1,9 +1,17 @@
-// Compiles a program against the tarball's type declarations, with TypeScript 7 (the native
-// compiler) and TypeScript 5 (the one written in JavaScript).
+// Compiles a program and the examples of the doc comments against the tarball's type declarations,
+// with TypeScript 7 (the native compiler) and TypeScript 5 (the one written in JavaScript).
 
 import assert from 'node:assert/strict';
+import { join } from 'node:path';
 import { test } from 'node:test';
-import { createTempProject, resolveDependencyFile, runCommand } from './support/temp-projects.mjs';
+import { readDocExamples } from './support/doc-examples.mjs';
+import {
+  createTempProject,
+  INSTALLED_DIST_DIR,
+  resolveDependencyFile,
+  runCommand,
+  writeFiles,
+} from './support/temp-projects.mjs';
 
 const COMPILER_PATHS = {
   'TypeScript 7': 'typescript/bin/tsc',
@@ -135,6 +143,36 @@ for (const [compiler, compilerPath] of Object.entries(COMPILER_PATHS)) {
       await runCommand(process.execPath, [tsc, '-p', '.'], projectDir);
     });
   }
+}
+
+/** The variables that the introduction of docs/api.md defines for its examples. */
+const EXAMPLE_GLOBALS = `
+  declare const db: PouchDB.Database;
+  declare const remote: PouchDB.Database;
+  declare const url: string;`;
+
+for (const [compiler, compilerPath] of Object.entries(COMPILER_PATHS)) {
+  test(`every export has an @example that compiles with ${compiler}`, async (t) => {
+    const projectDir = await createTempProject(t);
+    const examplesByName = readDocExamples(join(projectDir, INSTALLED_DIST_DIR, 'index.d.ts'));
+    for (const name of ['default', 'default.with', 'verify', 'Status', 'FastSyncError']) {
+      assert.ok(examplesByName.has(name), `${name} was not found`);
+    }
+
+    /** @type {Record<string, string>} */
+    const sources = { 'globals.d.ts': EXAMPLE_GLOBALS };
+    for (const [name, examples] of examplesByName) {
+      assert.notEqual(examples.length, 0, `${name} has no @example`);
+      for (const [index, code] of examples.entries()) sources[`${name}-${index}.mts`] = code;
+    }
+    const tsconfig = {
+      compilerOptions: { ...COMMON_COMPILER_OPTIONS, ...MODULE_OPTIONS[0], types: ['pouchdb'] },
+      files: Object.keys(sources),
+    };
+    await writeFiles(projectDir, { ...sources, 'tsconfig.json': JSON.stringify(tsconfig) });
+    const tsc = await resolveDependencyFile(compilerPath);
+    await runCommand(process.execPath, [tsc, '-p', '.'], projectDir);
+  });
 }
 
 test("the plugin's declaration files compile without errors", async (t) => {
