@@ -457,6 +457,28 @@ const STEPS = {
     });
     assert.equal(values.join(''), '');
   },
+
+  async 'a new device lists the newest notes before it has read the feed'(_t, fixture) {
+    const { app, database, proxy, user } = fixture;
+    const startedAt = Date.now();
+    const makeNote = (_, index) => ({ text: `Note ${index}`, editedAt: startedAt + index });
+    const docs = Array.from({ length: 500 }, makeNote);
+    // Within a request, the feed does not follow the order of the documents.
+    for (let start = 0; start < docs.length; start += 50) {
+      await database.request('POST', '/_bulk_docs', { docs: docs.slice(start, start + 50) });
+    }
+    const release = proxy.hold(/_changes(?!.*descending=true)/);
+    await app.submit('#login', { ...user, url: proxy.url });
+
+    const newestTitles = docs.slice(-20).map(({ text }) => text);
+    await app.see('#list', new RegExp(`^${newestTitles.reverse().join('\\s+')}`));
+    await app.see('#list', /^(?![^]*Note 0\b)/);
+    release();
+    await app.see('#list', /Note 0\b/);
+    await app.see('#status', /^Up to date$/);
+    await app.click('#logout');
+    await app.see('#login');
+  },
 };
 
 /** @type {Record<string, Step>} These steps test main.js, which Chromium does not run. */

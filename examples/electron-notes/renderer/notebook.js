@@ -13,6 +13,12 @@ PouchDB.plugin(find);
 const CONTENT = 'content';
 
 /**
+ * How many of the most recently changed documents a new device fetches first. It is several times
+ * the notes that fit into the window, because files count too, and shards make the order approximate.
+ */
+const FIRST_DOC_COUNT = 200;
+
+/**
  * @typedef {{ url: string, name: string }} Account The URL of a database, and a user name.
  * @typedef {{ id: string, rev: string, name: string }} FileRef Refers to the document of a file.
  * @typedef {{ _id: string, _rev: string, files?: FileRef[], text: string, editedAt?: number }}
@@ -160,7 +166,9 @@ export class Notebook {
   async sync(remote, onStatus) {
     this.stopSync();
     this.#remote = remote;
-    this.#sync = this.#db.sync(remote, { live: true, retry: true, fastSync: { filesLast: true } });
+    // `watch()` also reports the `first` documents, so the list needs no listener for that event.
+    const options = { first: { limit: FIRST_DOC_COUNT }, filesLast: true };
+    this.#sync = this.#db.sync(remote, { live: true, retry: true, fastSync: options });
     this.#sync.on('status', onStatus);
     await this.#sync;
   }
