@@ -217,6 +217,11 @@ export interface RevisionRoot {
   ids: RevisionNode;
 }
 
+/** The result of `allDocs({ keys })`. A row has no `value` if the document was never stored. */
+export interface KeyLookup {
+  rows: { key: string; value?: { rev: string } }[];
+}
+
 export interface ActiveTaskEntry {
   name: string;
   total_items?: number;
@@ -258,6 +263,7 @@ export interface PouchInstance extends EventEmitter, WrappableMethods {
   readonly _destroyed?: boolean;
   /** The metadata of the `idb` adapter. It is replaced whenever a connection is opened. */
   _meta?: object | null;
+  _allDocs(options: { keys: string[] }, callback: Callback<KeyLookup>): void;
   _changes: AdapterChanges;
   _bulkDocs(
     request: { docs: NewDoc[] },

@@ -1,4 +1,4 @@
-// Divides the writes and the diffs of a local database into calls of PouchDB's methods.
+// Divides the writes of a local database into calls of PouchDB's methods.
 import pLimit from 'p-limit';
 import { hasStatus } from '../../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
@@ -8,13 +8,7 @@ import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
 import { usesLevelDb } from '../../pouchdb-internals/adapters/level-changes.js';
 import type { IndexPause } from '../../pouchdb-internals/indexes.js';
 import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import type {
-  BulkDocsResult,
-  Doc,
-  RevsDiff,
-  RevsDiffRequest,
-  WholeDocument,
-} from '../../protocol/types.js';
+import type { BulkDocsResult, Doc, WholeDocument } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { isolateFailures } from '../common/failure-run.js';
 import type { WriteFunction } from '../common/write.js';
@@ -82,8 +76,6 @@ export class CallSlicer {
   /** The documents of a slice, each with all its leaves. */
   readonly maxDocs = BUILTIN_BATCH_SIZE;
   readonly #enqueueSlice = pLimit(1);
-  /** The diff of a batch ends before the next one starts, because its download waits for it. */
-  readonly #enqueueDiff = pLimit(1);
 
   /** Returns `undefined` for the adapters that are known to need no slices. */
   static for(db: PouchInstance): CallSlicer | undefined {
@@ -93,21 +85,5 @@ export class CallSlicer {
   /** Makes the call for one slice as soon as the earlier ones have settled. */
   run<T>(call: () => Promise<T>): Promise<T> {
     return this.#enqueueSlice(call);
-  }
-
-  /** Calls `compare` for each slice of the request until one fails, and joins the results. */
-  diff(
-    request: RevsDiffRequest,
-    compare: (slice: RevsDiffRequest) => Promise<RevsDiff>,
-  ): Promise<RevsDiff> {
-    return this.#enqueueDiff(async () => {
-      const remaining = Object.entries(request);
-      const diff: RevsDiff = {};
-      while (remaining.length > 0) {
-        const slice = Object.fromEntries(remaining.splice(0, this.maxDocs));
-        Object.assign(diff, await this.run(() => compare(slice)));
-      }
-      return diff;
-    });
   }
 }

@@ -33,7 +33,7 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../../protocol/types.js';
-import { fromCallback, throwIfAborted } from '../../util/async.js';
+import { fromCallback } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
 import { withLock } from '../../util/web-locks.js';
 import { BaseDatabase } from '../common/base-database.js';
@@ -53,6 +53,7 @@ import type { Source, SourceTrees } from '../source.js';
 import type { Target, TargetTrees } from '../target.js';
 import { CurrentLeaves, type TreeEntry } from './current-leaves.js';
 import { CallSlicer, createLocalWrite } from './local-calls.js';
+import { LocalDiff } from './local-diff.js';
 import { PendingWrites } from './pending-writes.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
@@ -71,6 +72,7 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
   readonly #slicer = CallSlicer.for(this.pouch);
+  readonly #diff = new LocalDiff(this.pouch, (operation) => this.call(operation), this.#slicer);
 
   constructor(pouch: PouchInstance, log: Log) {
     super(pouch, log);
@@ -167,11 +169,7 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
   }
 
   revsDiff(request: RevsDiffRequest, signal?: AbortSignal): Promise<RevsDiff> {
-    const compare = (slice: RevsDiffRequest) => {
-      if (signal) throwIfAborted(signal);
-      return this.call(() => this.pouch.revsDiff(slice));
-    };
-    return this.#slicer?.diff(request, compare) ?? compare(request);
+    return this.#diff.compare(request, signal);
   }
 
   /**
