@@ -13,11 +13,15 @@ const BUILTIN_BATCHES_LIMIT = 10;
 
 /** Returns the number of changes in a batch, or `undefined` if the plugin may choose it. */
 export function batchSizeOf({ options, hasBuiltinLimits }: TransferContext): number | undefined {
+  return requestedBatchSize(options) ?? (hasBuiltinLimits ? BUILTIN_BATCH_SIZE : undefined);
+}
+
+/** Returns the number of changes in a batch if the app's options determine it. */
+export function requestedBatchSize(options: ReplicateOptions): number | undefined {
   const { batch_size: batchSize, batches_limit: batchesLimit = BUILTIN_BATCHES_LIMIT } = options;
   if (batchSize !== undefined) return batchSize;
   // A batch of the plugin's own size would be larger than all that the app allows.
-  if (batchesLimit < BUILTIN_BATCHES_LIMIT) return BUILTIN_BATCH_SIZE;
-  return hasBuiltinLimits ? BUILTIN_BATCH_SIZE : undefined;
+  return batchesLimit < BUILTIN_BATCHES_LIMIT ? BUILTIN_BATCH_SIZE : undefined;
 }
 
 /** Each write to a server is a round trip, and with `batch_size` apps expect whole batches. */

@@ -141,3 +141,28 @@ test('rejects a logger without `debug` and `warn`', async (t) => {
 
   assert.throws(() => db.replicate.from(url, options), /"logger" must be an object with/);
 });
+
+for (const [options, docCount, name] of /** @type {const} */ ([
+  [{ batch_size: 25 }, 400, 'batch_size: 25'],
+  [{ batches_limit: 2 }, 400, 'batches_limit: 2'],
+  [{ batch_size: 25 }, 60, undefined],
+  [{ batch_size: 1_000 }, 3_000, undefined],
+  [{}, 400, undefined],
+])) {
+  const subject = `${JSON.stringify(options)} and ${docCount} notes`;
+  test(`${name ? 'warns once' : 'does not warn'} about a limited backlog with ${subject}`, async (t) => {
+    const { url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    await db.bulkDocs(makeDocs(docCount));
+    const logger = new RecordingLogger();
+
+    await db.replicate.to(url, { ...options, fastSync: { logger } });
+    await createLocalDb(t, withoutWasm).replicate.from(url, { ...options, fastSync: { logger } });
+
+    const warnings = Array.from(logger.text.matchAll(/^warn .* (\w+): `(.*)` has limited/gm));
+    assert.deepEqual(
+      warnings.map(([, direction, option]) => `${direction} ${option}`),
+      name ? [`push ${name}`, `pull ${name}`] : [],
+    );
+  });
+}
