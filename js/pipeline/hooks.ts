@@ -15,11 +15,8 @@ type Done = Promise<void> | void;
 export interface Hooks {
   /** No request has been sent yet. Return a wait if somebody else works on the same checkpoint. */
   beforeStart?(): Promise<StartWait | undefined>;
-  /**
-   * The feed is being read from its beginning, and its diffs wait for this hook. `transfer` writes
-   * documents ahead of the others, without events, and returns the revisions that the target has.
-   */
-  beforeFeed?(transfer: (changes: Change[]) => Promise<RevisionRef[]>): Done;
+  /** The feed is being read from its beginning, and its diffs wait for this hook. */
+  beforeFeed?(transfer: TransferAhead): Done;
   /** The checkpoints have been read, and no batch has been taken. */
   afterStart?(start: Start): Done;
   /** The loop has taken a batch. The page at the end of the feed is an empty one. */
@@ -44,6 +41,12 @@ export interface Hooks {
   /** Must not throw. */
   onEvent?(event: HookEvent): void;
 }
+
+/**
+ * Writes documents ahead of the others, without events, and returns the revisions that the target
+ * has. Returns `undefined` instead if the replication turns out to have a checkpoint.
+ */
+export type TransferAhead = (changes: Change[]) => Promise<RevisionRef[] | undefined>;
 
 export interface StartWait {
   /** The attempt only reads checkpoints until then. With true, it reads them again afterwards. */

@@ -2,9 +2,11 @@
 //
 // A live feed reads every pulled document back, and the next write waits for that. It makes a first
 // visit with 5,000 notes on cable 16 % slower, and the push writes checkpoints without any upload.
-// No change is skipped: the push reads all of them later, and at once if the app writes anything.
+// No change is skipped: the push reads all of them at the end, and whenever the app writes anything.
 import type { StatsCollector } from '../core/stats.js';
 import type { LocalDatabase } from '../databases/local/local-database.js';
+import { seqNumber } from '../protocol/sequences.js';
+import type { Seq } from '../protocol/types.js';
 import { Notifier, whenSettled } from '../util/async.js';
 
 /** How often the database is checked for changes that the pull has not written. */
@@ -21,6 +23,9 @@ export class FeedDeferral {
   readonly #pullStats: StatsCollector;
   readonly #ended = new Notifier();
   #hasEnded = false;
+  #deadline: number | undefined;
+  /** The changes that the pull has not written, as of the latest check. */
+  #otherChangeCount: number | undefined;
   /** Resolves when the latest call of {@link defer} has settled. */
   #finished: Promise<void> | undefined;
 
@@ -30,20 +35,24 @@ export class FeedDeferral {
   }
 
   /**
-   * For a push that has found the database empty. Waits while only the pull writes to it.
+   * For a first push that has read all changes up to `since`. Waits while only the pull writes.
    *
    * @param readChanges - Then reads the changes so far, in queries of a limited size.
+   * @returns False at once if the live feed should be opened instead.
    * @throws if the database fails.
    */
-  async defer(readChanges: () => Promise<void>, signal: AbortSignal): Promise<void> {
+  async defer(since: Seq, readChanges: () => Promise<void>, signal: AbortSignal): Promise<boolean> {
     // The feed of a wrapper may take any time, or have changes that the sequence does not show.
-    if (this.#hasEnded || !this.#local.hasPlainFeed) return;
-    const reading = this.#waitForEnd(signal).then(readChanges);
+    if (this.#hasEnded || !this.#local.hasPlainFeed) return false;
+    this.#otherChangeCount ??= Math.max(0, seqNumber(since) - this.#pullStats.docsWritten);
+    this.#deadline ??= performance.now() + MAX_DEFERRAL_MS;
+    const reading = this.#waitForChangesToRead(this.#deadline, signal).then(readChanges);
     this.#finished = whenSettled(reading);
     await reading;
+    return true;
   }
 
-  /** Call this when the pull has caught up, or when something else waits for the push. */
+  /** Call this when the pull has caught up or has a checkpoint, or when something else waits for the push. */
   end(): void {
     this.#hasEnded = true;
     this.#ended.notifyAll();
@@ -54,14 +63,15 @@ export class FeedDeferral {
     if (this.#hasEnded) await this.#finished;
   }
 
-  async #waitForEnd(signal: AbortSignal): Promise<void> {
-    const deadline = performance.now() + MAX_DEFERRAL_MS;
+  async #waitForChangesToRead(deadline: number, signal: AbortSignal): Promise<void> {
     while (!this.#hasEnded && !signal.aborted) {
       const changeCount = await this.#local.updateSeq();
-      const hasOtherChanges = changeCount > this.#pullStats.docsWritten;
-      const isAtLimit = changeCount >= MAX_DEFERRED_CHANGES || performance.now() >= deadline;
-      if (hasOtherChanges || isAtLimit) this.end();
-      if (!this.#hasEnded) await this.#ended.wait(signal, POLL_INTERVAL_MS);
+      const previousCount = this.#otherChangeCount;
+      this.#otherChangeCount = changeCount - this.#pullStats.docsWritten;
+      if (changeCount >= MAX_DEFERRED_CHANGES || performance.now() >= deadline) this.end();
+      // The count is off while a write of the pull is being reported, so it may also go down.
+      if (this.#hasEnded || this.#otherChangeCount !== previousCount) return;
+      await this.#ended.wait(signal, POLL_INTERVAL_MS);
     }
   }
 }

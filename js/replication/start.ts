@@ -24,7 +24,13 @@ import { RevisionSet } from '../protocol/revision-set.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../protocol/scope.js';
 import { formatSeq } from '../protocol/sequences.js';
 import type { Change, Seq } from '../protocol/types.js';
-import { awaitLater, createChildController, resolveWithin, throwIfAborted } from '../util/async.js';
+import {
+  awaitLater,
+  createChildController,
+  createDeferred,
+  resolveWithin,
+  throwIfAborted,
+} from '../util/async.js';
 import type { Attempt } from './attempt.js';
 import {
   Checkpointer,
@@ -39,6 +45,9 @@ import type { LoopParts } from './loop.js';
 
 /** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
 const MAX_GUESS_WAIT_MS = 300;
+
+/** A new device may have indexes, settings and a few notes before its first pull. */
+const MAX_NEW_DEVICE_CHANGES = 20;
 
 export interface StartupOptions {
   direction: Direction;
@@ -82,6 +91,7 @@ export class Startup {
   /** The pipeline that was started from a guess. */
   #speculative: RunningPipeline | undefined;
   #writtenAhead: Promise<RevisionSet> | undefined;
+  readonly #confirmedSince = createDeferred<Seq>();
   #checkpointer: Checkpointer | undefined;
   /** The pipeline that the attempt uses, once that is decided. */
   #running: RunningPipeline | undefined;
@@ -106,7 +116,7 @@ export class Startup {
 
   /** @throws if a database fails, or the signal aborts. */
   async run(): Promise<LoopParts> {
-    const { group, stages, activeTask } = this.#direction;
+    const { group, stages, activeTask, isPush, feedDeferral } = this.#direction;
     const { hooks, log } = this.#context;
     const { signal } = this.#attempt;
     await group.waitForTurn();
@@ -134,6 +144,8 @@ export class Startup {
     const start = { replicationId, checkpointSeq, since, sharesSession, wasServerBehind };
     await hooks.run((each) => each.afterStart?.({ ...start, checkpoints: checkpointer }));
     throwIfAborted(signal);
+    this.#confirmedSince.resolve(since);
+    if (!isPush && since !== 0) feedDeferral?.end();
     if (this.#feedGuard.needsEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
     this.#running =
       confirmed ?? this.#replacePipeline({ since, isTargetEmpty, hasRunBefore: sharesSession });
@@ -198,8 +210,10 @@ export class Startup {
       ),
       isPull && local.isEmpty(),
     ]);
-    if (!server)
-      return isTargetEmpty ? { since: 0, isTargetEmpty, hasRunBefore: false } : undefined;
+    if (!server) {
+      const isFirstPull = isPull && (isTargetEmpty || (await looksNew(local)));
+      return isFirstPull ? { since: 0, isTargetEmpty, hasRunBefore: false } : undefined;
+    }
 
     remote.identity.useCachedId(server.id);
     const localId = await local.id();
@@ -207,12 +221,8 @@ export class Startup {
       ? group.computeReplicationId(server.id, localId)
       : group.computeReplicationId(localId, server.id));
     const checkpoint = await readLocalCheckpoint(local, replicationId);
-    const since = checkpoint?.last_seq || 0;
-    // Documents ahead of the feed are written at once. In a database that has others, that must
-    // wait for `afterStart`, where an extension may check the newest ones for a restore.
-    if (since === 0 && !isTargetEmpty && this.#writesAhead) return undefined;
     return {
-      since,
+      since: checkpoint?.last_seq || 0,
       isTargetEmpty,
       hasRunBefore: Boolean(checkpoint?.session_id),
       knownServer: { ...server, replicationId },
@@ -465,7 +475,8 @@ export class Startup {
     const { stages, isPush } = this.#direction;
     const context = this.#context;
     const { echoes } = this.#unconfirmed;
-    if (since === 0 && this.#writesAhead) this.#writtenAhead ??= awaitLater(this.#writeAhead());
+    if (since === 0 && this.#writesAhead)
+      this.#writtenAhead ??= awaitLater(this.#writeAhead(start));
     const controller = createChildController(this.#attempt.signal);
     echoes?.discard();
     this.#feedGuard.startAt(since);
@@ -485,7 +496,7 @@ export class Startup {
         if (!this.#attempt.signal.aborted) this.#events.reportDocumentFailure(error);
       },
       feed: {
-        deferral: isPush ? this.#direction.feedDeferral : undefined,
+        deferral: isPush && since === 0 ? this.#direction.feedDeferral : undefined,
         onPosition: (seq) => this.#feedGuard.recordPosition(seq),
         onReconnect: (interruption) => this.#onReconnect(interruption),
         login,
@@ -513,10 +524,12 @@ export class Startup {
     return this.#context.hooks.has('beforeFeed');
   }
 
-  async #writeAhead(): Promise<RevisionSet> {
+  async #writeAhead({ isTargetEmpty }: PipelineStart): Promise<RevisionSet> {
     const { stages } = this.#direction;
     const written = new RevisionSet();
     const transfer = async (changes: Change[]) => {
+      // Other documents may come from an earlier pull, and `afterStart` may check them for a restore.
+      if (!isTargetEmpty && (await this.#confirmedSince.promise) !== 0) return undefined;
       const stored = await transferAhead(this.#context, stages, changes, this.#attempt.signal);
       for (const revision of stored) written.add(revision);
       return stored;
@@ -524,6 +537,12 @@ export class Startup {
     await this.#context.hooks.run((each) => each.beforeFeed?.(transfer));
     return written;
   }
+}
+
+/** Whether so little was ever written that PouchDB's replicator has probably not pulled either. */
+async function looksNew(local: LocalDatabase): Promise<boolean> {
+  const changeCount = await local.updateSeq().catch(local.log.ignoreFailureOf('Counting changes'));
+  return changeCount !== undefined && changeCount <= MAX_NEW_DEVICE_CHANGES;
 }
 
 /** Returns `undefined` if there is no checkpoint, or if it cannot be read. */

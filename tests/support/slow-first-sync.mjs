@@ -14,8 +14,10 @@ const { withWasm } = getPouchVariants(9);
  * Starts a sync whose pull takes several simulated seconds, and waits for its first documents.
  *
  * @param {import('node:test').TestContext} t
+ * @param {object} [options] - Of the sync.
+ * @param {object[]} [localDocs] - What the app has saved before.
  */
-export async function startSlowSync(t, options = {}) {
+export async function startSlowSync(t, options = {}, localDocs = []) {
   const server = await setupServer(t, { docs: DOC_COUNT });
   server.couch.faults.add({
     when: { path: /_bulk_get/ },
@@ -23,6 +25,7 @@ export async function startSlowSync(t, options = {}) {
     action: faults.delay(1_000),
   });
   const db = createLocalDb(t, withWasm);
+  await db.bulkDocs(localDocs);
   const sync = db.sync(server.url, {
     live: true,
     retry: true,

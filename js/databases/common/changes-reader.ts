@@ -47,8 +47,10 @@ export interface FeedControls {
   login?: FeedLogin;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
   maxTailReads?: number;
-  /** Decides when the live feed of an empty database opens. Only for the push of a `sync`. */
-  deferral?: { defer(readChanges: () => Promise<void>, signal: AbortSignal): Promise<void> };
+  /** Decides when the live feed of a new device opens. Only for the push of a `sync`. */
+  deferral?: {
+    defer(since: Seq, readChanges: () => Promise<void>, signal: AbortSignal): Promise<boolean>;
+  };
 }
 
 export interface FeedOptions extends FeedControls {

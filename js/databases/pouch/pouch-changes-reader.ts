@@ -165,11 +165,8 @@ export class PouchChangesReader implements ChangesReader {
   }
 
   async #waitForChanges(): Promise<FeedPage> {
-    const { deferral, beforeLivePage, signal } = this.#options;
-    const wasEmpty = this.#phase === 'caughtUp' && this.#since === 0;
-    if (wasEmpty) await deferral?.defer(() => this.#readDeferredChanges(), signal);
-    throwIfAborted(signal);
-    if (this.#phase !== 'listening') this.#listen();
+    const { beforeLivePage, signal } = this.#options;
+    if (this.#phase === 'caughtUp') await this.#deferOrListen();
     while (true) {
       if (this.#liveChanges.length > 0) await beforeLivePage?.();
       await this.#waitForRestOfWrite();
@@ -182,6 +179,17 @@ export class PouchChangesReader implements ChangesReader {
       if (this.#failure) throw this.#failure.error;
       await this.#updated.wait(signal);
       throwIfAborted(signal);
+    }
+  }
+
+  /** Returns once there are deferred changes to take, or the live feed is open. */
+  async #deferOrListen(): Promise<void> {
+    const { deferral, signal } = this.#options;
+    const readChanges = () => this.#readDeferredChanges();
+    while (this.#liveChanges.length === 0) {
+      const wasDeferred = await deferral?.defer(this.#since, readChanges, signal);
+      throwIfAborted(signal);
+      if (!wasDeferred) return this.#listen();
     }
   }
 

@@ -1,7 +1,8 @@
 // The `first` option: a pull without a checkpoint writes a few documents before all others, so that
 // an app can show recent ones without waiting for the whole sync. If that fails, they arrive later.
 import { serverOf } from '../../databases/open.js';
-import type { Change, RevisionRef } from '../../protocol/types.js';
+import type { TransferAhead } from '../../pipeline/hooks.js';
+import type { RevisionRef } from '../../protocol/types.js';
 import type { First } from '../../public-types.js';
 import type { AttemptView, CallDirection, Extension } from '../../replication/extension.js';
 import { listFirstChanges } from './first-rows.js';
@@ -23,7 +24,7 @@ export const first: Extension = {
 async function transferFirst(
   attempt: AttemptView,
   option: First,
-  transfer: (changes: Change[]) => Promise<RevisionRef[]>,
+  transfer: TransferAhead,
 ): Promise<void> {
   const { context, signal } = attempt;
   const server = serverOf(context.source);
@@ -34,8 +35,9 @@ async function transferFirst(
     // This comes second, so that the request for the feed is among the first ones.
     server.prepareReads();
     const changes = await listing;
-    const stored = changes && !signal.aborted ? await transfer(changes) : [];
-    if (!signal.aborted) emitFirst(attempt, stored);
+    if (signal.aborted) return;
+    const stored = await transfer(changes ?? []);
+    if (stored && !signal.aborted) emitFirst(attempt, stored);
   } catch (error) {
     if (signal.aborted) return;
     context.log.warn(

@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { waitForEvent } from '../../support/record-events.mjs';
-import { startSlowSync } from '../../support/slow-first-sync.mjs';
+import { waitFor, waitForEvent } from '../../support/record-events.mjs';
+import { DOC_COUNT, startSlowSync } from '../../support/slow-first-sync.mjs';
 import '../../support/virtual-time.mjs';
 
 const TEST_OPTIONS = { timeout: 60_000 };
@@ -20,4 +20,22 @@ test('the push sends no checkpoints or restore checks during the pull', TEST_OPT
   assert.equal(couch.countRequests(/_revs_diff/), 0);
   await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
   assert.equal(sync.fastSync.status.pendingUploads, 0);
+});
+
+test('local changes are uploaded during the pull, without a live feed', TEST_OPTIONS, async (t) => {
+  const { database, db, sync, waitForPull } = await startSlowSync(t, {}, [{ _id: 'settings' }]);
+  const changes = t.mock.method(db, '_changes');
+  const countLiveFeeds = () =>
+    changes.mock.calls.filter((call) => call.arguments[0].continuous).length;
+
+  for (const _id of ['first-edit', 'second-edit']) {
+    await db.put({ _id });
+    await waitFor(t, () => database.docs.has(_id));
+  }
+
+  assert.ok(database.docs.has('settings'));
+  assert.ok(sync.fastSync.stats.pull.docsWritten < DOC_COUNT);
+  assert.equal(countLiveFeeds(), 0);
+  await waitForPull();
+  await waitFor(t, () => countLiveFeeds() === 1);
 });

@@ -159,6 +159,19 @@ test('`first` applies despite an index, until there is a checkpoint', TEST_OPTIO
   assert.equal(couch.countRequests(/descending/), 1);
 });
 
+test("`first` does not apply after a pull by PouchDB's replicator", TEST_OPTIONS, async (t) => {
+  const { database, url } = await setupServer(t, { docs: 5 });
+  const db = createLocalDb(t, withWasm);
+  await db.replicate.from(url, { fastSync: false });
+  database.bulkDocs(makeDocs(30, 5));
+
+  const pull = db.replicate.from(url, { fastSync: { first: { limit: 10 } } });
+  const events = collectEvents(pull, 'first');
+
+  assert.equal((await pull).docs_written, 30);
+  assert.deepEqual(events, []);
+});
+
 test('`first` fetches only what the target lacks', TEST_OPTIONS, async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
