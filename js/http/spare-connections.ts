@@ -7,6 +7,12 @@ import { startTimeout } from '../platform/timers.js';
 import { getProperty } from '../util/guards.js';
 import { MAX_UNCONFIRMED_REQUESTS } from './lockout-guard.js';
 
+/**
+ * The requests that follow the login, and one more. Otherwise, a download that starts just before
+ * the last of their responses would wait for a handshake.
+ */
+const CONNECTION_COUNT = MAX_UNCONFIRMED_REQUESTS + 1;
+
 /** Shorter than the time for which servers usually wait for a request. */
 const MAX_IDLE_MS = 3_000;
 
@@ -70,7 +76,7 @@ export class SpareConnections {
     const { sockets, freeSockets } = this.#agent;
     const name = this.#agent.getName(options);
     const openCount = (sockets[name]?.length ?? 0) + (freeSockets[name]?.length ?? 0);
-    for (let count = openCount; count < MAX_UNCONFIRMED_REQUESTS; count++) {
+    for (let count = openCount; count < CONNECTION_COUNT; count++) {
       const socket = this.#connect(options);
       this.#nameBySocket.set(socket, name);
       const closeIfUnused = () => {

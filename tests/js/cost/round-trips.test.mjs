@@ -23,7 +23,11 @@ import { describePulls, ROUND_TRIP_MS, setupCouchDB } from './round-trip-fixture
  */
 const COSTS = {
   'a first pull of 80 notes': { password: [3, 5, 6], token: [3, 5, 6] },
-  'a first pull of 1,000 notes': { password: [5, 6, 9], token: [4, 5, 9] },
+  'a first pull of 1,000 notes': { password: [4, 6, 9], token: [3, 5, 9] },
+  'a first pull of 1,000 notes next to a settings document': {
+    password: [4, 6, 9],
+    token: [3, 5, 9],
+  },
   'a first push of 80 notes': { password: [5, 6, 5], token: [4, 5, 5] },
   'a first push of 1,000 notes': { password: [6, 7, 7], token: [5, 6, 7] },
   // The README and docs/troubleshooting.md compare these two.
@@ -31,11 +35,11 @@ const COSTS = {
   'a first push of 2,000 notes in batches of 25': { password: [84, 86, 186], token: [84, 86, 186] },
   'reopening without news': { password: [0, 3, 5], token: [0, 2, 5] },
   'reopening with 10 new notes': { password: [3, 4, 7], token: [3, 4, 7] },
-  'reopening with 500 new notes': { password: [5, 6, 10], token: [4, 5, 10] },
-  'reopening live with 10 new notes': { password: [3, 5, 10], token: [3, 5, 10] },
+  'reopening with 500 new notes': { password: [4, 5, 10], token: [4, 5, 10] },
+  'reopening live with 10 new notes': { password: [3, 4, 10], token: [3, 4, 10] },
   'reopening with a local edit': { password: [4, 5, 7], token: [3, 4, 7] },
   'a live edit': { password: [1, 3, 6], token: [1, 3, 6] },
-  'a copy of 1,000 notes on a server': { password: [7, 9, 14], token: [6, 8, 14] },
+  'a copy of 1,000 notes on a server': { password: [7, 9, 14], token: [5, 7, 14] },
 };
 
 describePulls('CouchDB', setupCouchDB);
@@ -139,6 +143,11 @@ const TASKS = {
   'reopening with 10 new notes': reopening(10),
   'reopening with 500 new notes': reopening(500),
   'reopening live with 10 new notes': reopening(10, { live: true, retry: true }),
+
+  async 'a first pull of 1,000 notes next to a settings document'(app) {
+    await app.db.put({ _id: 'settings' });
+    return firstPull(1_000)(app);
+  },
 
   async 'reopening with a local edit'({ db, open, syncEarlier, measure }) {
     await syncEarlier();

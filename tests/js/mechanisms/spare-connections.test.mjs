@@ -42,7 +42,7 @@ test('spare connections are closed if no request needs them', async (t) => {
 
   assert.deepEqual(
     spares.map(({ readableEnded }) => readableEnded),
-    [true, true, true],
+    [true, true, true, true],
   );
   assert.equal((await pull).docs_written, 3);
 });
@@ -54,7 +54,7 @@ for (const [name, spoil] of Object.entries({
 })) {
   test(`a spare connection is not used if the server has ${name} it`, async (t) => {
     const { pull, spares } = await startPull(t);
-    assert.equal(spares.length, 3);
+    assert.equal(spares.length, 4);
 
     spares.forEach(spoil);
 
