@@ -34,7 +34,10 @@ export interface Target extends CheckpointDatabase {
   findLargeUploads?(request: WriteRequest): Promise<LackingFiles[]>;
 
   /** Lets the app's open indexes catch up with what was written. */
-  waitForIndexes?(): Promise<void>;
+  waitForIndexes?(signal: AbortSignal): Promise<void>;
+
+  /** Makes the next write wait until the app's queries have seen the earlier ones, or have timed out. */
+  pauseForIndexes?(signal: AbortSignal): void;
 }
 
 export interface TargetTrees {

@@ -2,12 +2,11 @@
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
-import {
-  type ChangesPage,
-  type ChangesReader,
-  type FeedControls,
-  type FeedPage,
-  FIRST_PAGE_ROWS,
+import type {
+  ChangesPage,
+  ChangesReader,
+  FeedControls,
+  FeedPage,
 } from '../databases/common/changes-reader.js';
 import {
   type DownloaderOptions,
@@ -247,7 +246,7 @@ export class Pipeline {
       batchSize: isDiffOnly && !context.hasBuiltinLimits ? undefined : batchSizeOf(context),
       targetPageBytes: maxReadTargetOf(context.pluginOptions),
       hurriesFirstRows: !context.target.isRemote,
-      startsSmall: context.target.isRemote && !isDiffOnly,
+      startsSmall: !isDiffOnly && (context.target.isRemote || this.#hurriesFirstList),
       maxBacklogRows: () => this.#pushWindow.maxChanges,
       maxQueryRows: builtinReadSize(context.options.batch_size),
       filter: this.#filter,
@@ -290,7 +289,7 @@ export class Pipeline {
       if (earlierBatches) await earlierBatches;
       if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
-        await target.waitForIndexes?.();
+        await target.waitForIndexes?.(this.#signal);
       }
       // Deletions give an index nothing to show, so the next batch counts as the first.
       const hasOnlyDeletions = page.changes.every(({ row }) => row.deleted);
@@ -304,18 +303,22 @@ export class Pipeline {
   }
 
   /**
-   * Whether the first batch should be written before more is requested. A page with an empty
-   * database has nothing to show, and prefetching competes for its link and its main thread. In a
-   * push, the next diffs would compete with the first upload, and in a pull with an index.
+   * Whether the first batch should be written before more is requested. In a pull, prefetching would
+   * compete with the app's first list, and in a push, the next diffs with the first upload.
    */
   #shouldFinishFirst({ changes, pending }: ChangesPage): boolean {
     const { hints, isDiffOnly } = this.#options;
-    if (pending && hasOpenIndex(this.#context.target.pouch)) return true;
-    const isPushBacklog = this.#context.target.isRemote && changes.length === BUILTIN_BATCH_SIZE;
-    if (!hints?.isTargetEmpty) return isPushBacklog && !isDiffOnly;
-    if (!isMainThread) return false;
-    const isEarlyDelivery = changes.length < FIRST_PAGE_ROWS && !writesWholeBatches(this.#context);
-    return isEarlyDelivery && (pending ?? 0) >= MIN_LONG_BACKLOG_CHANGES;
+    const { target } = this.#context;
+    if (target.isRemote)
+      return changes.length === BUILTIN_BATCH_SIZE && !hints?.isTargetEmpty && !isDiffOnly;
+    const minBacklog = hasOpenIndex(target.pouch) ? 1 : MIN_LONG_BACKLOG_CHANGES;
+    return this.#hurriesFirstList && (pending ?? 0) >= minBacklog;
+  }
+
+  /** Whether an index needs a pause to answer at all, or a page has nothing to show yet. */
+  get #hurriesFirstList(): boolean {
+    if (hasOpenIndex(this.#context.target.pouch)) return true;
+    return isMainThread && this.#options.since === 0 && !writesWholeBatches(this.#context);
   }
 
   #isQueueFull(isCaughtUp: boolean): boolean {

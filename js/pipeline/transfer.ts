@@ -146,6 +146,7 @@ export async function transferAhead(
       // With `new_edits: false`, `bulkDocs` reports only failures.
       if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
     });
+    if (stored.length > 0) context.target.pauseForIndexes?.(parentSignal);
     return stored;
   } finally {
     controller.abort();

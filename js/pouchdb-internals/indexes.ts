@@ -5,7 +5,7 @@
 // pouchdb-abstract-mapreduce. `activeTasks` is of no use here: it does not name the database, and
 // version 7 lacks it.
 import type { Doc } from '../protocol/types.js';
-import { createChildController, Notifier, sleep, whenSettled } from '../util/async.js';
+import { createChildController, onAbort, sleep, whenSettled } from '../util/async.js';
 import { getString } from '../util/guards.js';
 import { reserveListeners } from './listener-limit.js';
 import type { PouchInstance } from './members.js';
@@ -19,7 +19,10 @@ const MAX_PAUSES = 3;
 /** A write of fewer documents is an edit, or has little for a list to show. */
 const MIN_LISTED_DOCS = 10;
 
-/** Enough for an index to read the few writes before the pause. */
+/** The time after an update for the query to read its rows, and for the app to query another index. */
+const QUERY_MS = 100;
+
+/** Enough for an index to read a few hundred documents on a phone. */
 const MAX_WAIT_MS = 3_000;
 
 /** No event reports the end of an update. */
@@ -44,13 +47,14 @@ export class IndexPause {
 
   /** Only the next write waits, because the app may query in the `change` event of this one. */
   recordWrite(docs: Doc[], signal: AbortSignal): void {
-    if (this.#remainingPauses === 0 || !hasOpenIndex(this.#pouch)) return;
-    if (docs.filter(({ _deleted }) => !_deleted).length < MIN_LISTED_DOCS) return;
-    this.#remainingPauses -= 1;
-    const controller = createChildController(signal);
-    const timeout = sleep(MAX_WAIT_MS, controller.signal);
-    const pause = Promise.race([this.#waitForQueriedIndex(controller.signal), timeout]);
-    this.#pause = whenSettled(pause).then(() => controller.abort());
+    const listedCount = docs.filter(({ _deleted }) => !_deleted).length;
+    if (this.#remainingPauses > 0 && listedCount >= MIN_LISTED_DOCS) this.#startPause(signal);
+  }
+
+  /** Pauses for all that is stored now, even if a query has already returned with a part of it. */
+  restart(signal: AbortSignal): void {
+    this.#remainingPauses = MAX_PAUSES;
+    this.#startPause(signal);
   }
 
   /** Resolves when the current pause has ended, if there is one. Never rejects. */
@@ -58,32 +62,50 @@ export class IndexPause {
     await this.#pause;
   }
 
-  async #waitForQueriedIndex(signal: AbortSignal): Promise<void> {
-    const name = await nextUpdatedIndex(this.#pouch, signal);
-    if (name === undefined) return;
-    this.#remainingPauses = 0;
+  /**
+   * Like {@link wait}. With the `indexeddb` adapter, pouchdb-find uses IndexedDB's own indexes, which
+   * need no update and give no sign of a query. So there, a query only gets the time to read its rows.
+   */
+  async waitForFirstQuery(signal: AbortSignal): Promise<void> {
+    if (this.#pause) await this.#pause;
+    else if (this.#pouch.adapter === 'indexeddb') await sleep(QUERY_MS, signal);
+  }
+
+  #startPause(signal: AbortSignal): void {
+    if (!hasOpenIndex(this.#pouch)) return;
+    this.#remainingPauses -= 1;
+    const controller = createChildController(signal);
+    const timeout = sleep(MAX_WAIT_MS, controller.signal);
+    const pause = Promise.race([this.#waitForQueriedIndexes(controller.signal), timeout]);
+    this.#pause = whenSettled(pause).then(() => controller.abort());
+  }
+
+  /** An index that is never queried stays behind, so it only gets the time to start an update. */
+  async #waitForQueriedIndexes(signal: AbortSignal): Promise<void> {
+    const queriedNames = watchIndexing(this.#pouch, signal);
+    let deadline = performance.now() + MAX_QUERY_DELAY_MS;
     const updateSeq = await this.#readUpdateSeq();
     const views = await Promise.all(Object.values(this.#pouch._cachedViews ?? {}));
-    const isBehind = () => views.some((view) => view.name === name && view.seq < updateSeq);
-    while (isBehind() && !signal.aborted) await sleep(POLL_INTERVAL_MS, signal);
+    const isBehind = ({ seq }: { seq: number }) => seq < updateSeq;
+    if (!views.some(isBehind)) return;
+    while (!signal.aborted && performance.now() < deadline) {
+      await sleep(POLL_INTERVAL_MS, signal);
+      const queried = views.filter(({ name }) => queriedNames.has(name));
+      if (queried.length > 0) this.#remainingPauses = 0;
+      if (queried.some(isBehind)) deadline = performance.now() + QUERY_MS;
+    }
   }
 }
 
-/** Returns the name of the next index that reports progress, or `undefined` if none does in time. */
-async function nextUpdatedIndex(
-  pouch: PouchInstance,
-  signal: AbortSignal,
-): Promise<string | undefined> {
-  const reported = new Notifier();
-  let name: string | undefined;
-  const onIndexing = (progress: unknown) => {
-    name = getString(progress, 'view');
-    reported.notifyAll();
-  };
+/** Collects the names of the indexes that report progress, until the signal aborts. */
+function watchIndexing(pouch: PouchInstance, signal: AbortSignal): Set<string | undefined> {
+  const names = new Set<string | undefined>();
+  const onIndexing = (progress: unknown) => names.add(getString(progress, 'view'));
   const endReservation = reserveListeners(pouch, 1);
   pouch.on('indexing', onIndexing);
-  await reported.wait(signal, MAX_QUERY_DELAY_MS);
-  pouch.removeListener('indexing', onIndexing);
-  endReservation();
-  return name;
+  onAbort(signal, () => {
+    pouch.removeListener('indexing', onIndexing);
+    endReservation();
+  });
+  return names;
 }

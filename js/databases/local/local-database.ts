@@ -217,8 +217,12 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     return read.catch(this.log.ignoreFailureOf('Reading a revision'));
   }
 
-  waitForIndexes(): Promise<void> {
-    return this.#indexPause.wait();
+  waitForIndexes(signal: AbortSignal): Promise<void> {
+    return this.#indexPause.waitForFirstQuery(signal);
+  }
+
+  pauseForIndexes(signal: AbortSignal): void {
+    this.#indexPause.restart(signal);
   }
 
   createWrite({ options }: TransferSettings): WriteFunction {

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
@@ -60,6 +61,53 @@ test('a query returns the `first` documents before the next write', async (t) =>
   await pull;
 
   assert.equal(rows.length, 20);
+});
+
+for (const limit of [200, 450]) {
+  test(`an index that is queried early catches up with all ${limit} \`first\` documents`, async (t) => {
+    const { url } = await setupServer(t, { docs: 2_000, roundTripMs: 50 });
+    const db = await createIndexedDb(t, withWasm);
+    const feed = db.changes({ live: true, since: 'now' }).once('change', () => db.query('list'));
+    t.after(() => feed.cancel());
+
+    const pull = db.replicate.from(url, { fastSync: { first: { limit } } });
+    await nextEvent(pull, 'first');
+    await sleep(250);
+    const { rows } = await db.query('list');
+    await pull;
+
+    assert.equal(rows.length, limit);
+  });
+}
+
+test('a pull waits for a second index that is queried after the first', async (t) => {
+  const { url } = await setupServer(t, { docs: DOC_COUNT });
+  const db = await createIndexedDb(t, withWasm);
+  await db.put({
+    _id: '_design/ids',
+    views: { ids: { map: 'function (doc) { emit(doc._id); }' } },
+  });
+  await db.query('ids');
+
+  const pull = db.replicate.from(url, OPTIONS);
+  const [{ docs_written: firstCount }] = await nextEvent(pull, 'change');
+  await db.query('ids');
+  await sleep(50);
+  const { rows } = await db.query('list');
+  await pull;
+
+  assert.equal(rows.length, firstCount);
+});
+
+test('the first batch of a long pull is small, even if the feed arrives at once', async (t) => {
+  const { url } = await setupServer(t, { docs: 1_500 });
+  const db = await createIndexedDb(t, withWasm);
+
+  const pull = db.replicate.from(url);
+  await sleep(100);
+
+  assert.ok(pull.fastSync.stats.docsWritten <= 101);
+  assert.equal((await pull).docs_written, 1_500);
 });
 
 test('a delayed query returns early, even if the feed starts with deletions', async (t) => {

@@ -162,7 +162,7 @@ export class ChangeBuffer {
     const isComplete = this.#hasReachedEnd && (!isReceiving || this.#endPage !== undefined);
     const minCount = isComplete ? 1 : Math.min(awaitedCount, hasFailed ? 1 : this.#fittingRows);
     const isReady = this.#changes.length >= minCount;
-    const changes = isReady ? this.#changes.splice(0, batchSize ?? FIRST_PAGE_ROWS) : [];
+    const changes = isReady ? this.#changes.splice(0, batchSize ?? this.#nextPageRows) : [];
     const lastChange = changes[changes.length - 1];
     if (!lastChange) {
       const endPage = this.#endPage;
@@ -172,6 +172,15 @@ export class ChangeBuffer {
     const pending =
       this.#pendingOnServer === null ? null : this.#pendingOnServer + this.#changes.length;
     return { changes, lastSeq: lastChange.seq, pending, isEnd: false };
+  }
+
+  /** Dividing a feed that fits into one response would cost a round trip. */
+  get #nextPageRows(): number {
+    const { startsSmall, hurriesFirstRows } = this.#options;
+    const isFirstOfBacklog = this.#changes.length === this.distinctCount && this.#pendingOnServer;
+    return startsSmall && hurriesFirstRows && isFirstOfBacklog
+      ? BUILTIN_BATCH_SIZE
+      : FIRST_PAGE_ROWS;
   }
 
   #adaptToBodies(rows: RawFeedRow[]): void {
