@@ -18,10 +18,18 @@ import { readCleanCommit, readResults, saveResults } from '../../tools/bench/res
 import { SCENARIOS, VARIANTS } from '../../tools/bench/scenarios.mjs';
 import { Server } from '../../tools/bench/server.mjs';
 import { buildApp } from '../../tools/bench/site.mjs';
-import { formatTargets } from '../../tools/bench/tables.mjs';
+import { formatLists, formatTargets } from '../../tools/bench/tables.mjs';
 import { assertSameLeaves } from '../../tools/shared/snapshot.js';
 import { withTempDir } from '../../tools/shared/temp-dir.js';
 import { optionalTool } from '../compat/support/tools.mjs';
+
+const LIST_METRICS = {
+  rowsMs: 300,
+  rightListMs: 1200,
+  indexedMs: 1300,
+  longestTaskMs: 0,
+  loadMs: 400,
+};
 
 /** @param {string} id */
 function getScenario(id) {
@@ -39,6 +47,7 @@ function makeResults(id, msByVariant = {}) {
   const metrics = {
     firstMs: 500,
     ...(id === 'notebook' && { notesMs: 700 }),
+    ...(getScenario(id).group === 'lists' && LIST_METRICS),
     requests: 9,
     bytesDown: 1e6,
     bytesUp: 1e5,
@@ -190,6 +199,23 @@ describe('the results of the benchmark', () => {
     assert.doesNotMatch(small, /First of|Minimal pull/);
   });
 
+  test('of the app with an index count a run without a long task as 50 ms', () => {
+    const results = makeResults('list-4g');
+    const { plugin, first } = results.scenarios['list-4g'].cells.find;
+    for (const run of plugin.runs) run.longestTaskMs = 75;
+    for (const run of first.runs) run.rightListMs = 60;
+    first.runs[0].longestTaskMs = 82;
+
+    const table = formatLists(results);
+    assert.match(table, /^\| PouchDB \|.* under 50 ms \|$/m);
+    assert.match(table, /^\| Plugin \|.* 75 ms \|$/m);
+    assert.match(table, /^\| Plugin with `first` \|.* under 50 ms \(up to 82\) \|$/m);
+
+    const targets = formatTargets(results);
+    assert.match(targets, /longest task: Plugin \/ PouchDB \| at most 1 \| 1\.50 \| \*\*missed/);
+    assert.match(targets, /right: Plugin with `first` \/ PouchDB \| at most 0\.1 \| 0\.05 \| met/);
+  });
+
   test('of the notebook show the notes apart from the files', () => {
     const results = makeResults('notebook');
     for (const run of results.scenarios.notebook.cells.visit.filesLast.runs) run.notesMs = 200;
@@ -287,6 +313,18 @@ test('the benchmark runs against CouchDB', async (t) => {
     const [minimal] = cells.visit.minimal.runs;
     assert.equal(minimal.requests, 6, 'the page, its script, the feed and three batches');
     assert.ok(minimal.bytesDown < docCount * 1000, 'the responses should be compressed');
+  });
+
+  await t.test('with each list of the app with an index', { skip }, async () => {
+    const scenario = structuredClone(getScenario('list-cable'));
+    scenario.rows.view = structuredClone(getScenario('list-view-cable').rows.view);
+    for (const row of Object.values(scenario.rows)) row.variants = ['first'];
+    // `first` only fetches a part of these.
+    const cells = await measureScenario(server, { ...scenario, docCount: 250 }, 1);
+    for (const [rowId, { first }] of Object.entries(cells)) {
+      const [{ rowsMs, rightListMs, indexedMs }] = first.runs;
+      assert.ok(rowsMs <= rightListMs && rightListMs <= indexedMs, rowId);
+    }
   });
 
   await t.test('with a notebook', { skip }, async () => {

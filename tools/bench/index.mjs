@@ -11,10 +11,13 @@ import { HELP, parseOptions } from './options.mjs';
 import { describeEnvironment, readCleanCommit, readResults, saveResults } from './results.mjs';
 import { readChromiumVersion } from './runtimes.mjs';
 import { Server } from './server.mjs';
-import { formatDetails, formatScale, formatTargets } from './tables.mjs';
+import { formatDetails, formatLists, formatScale, formatTargets } from './tables.mjs';
 
 /** The type that statfs(2) reports for a file system in memory. */
 const TMPFS_MAGIC = 0x01021994;
+
+/** The groups whose scenarios run in Chromium. */
+const BROWSER_GROUPS = ['lists', 'visits', 'browser'];
 
 await runScript(async () => {
   const options = parseOptions(process.argv.slice(2));
@@ -48,7 +51,7 @@ await runScript(async () => {
  * @param {AbortSignal} signal - Once aborted, the next failure ends the loop.
  */
 async function measureAll(server, { scenarios, runs, size, write, commit }, signal) {
-  const needsBrowser = scenarios.some(({ group }) => group === 'browser' || group === 'visits');
+  const needsBrowser = scenarios.some(({ group }) => BROWSER_GROUPS.includes(group));
   const browserVersions = needsBrowser ? { Chromium: await readChromiumVersion() } : {};
 
   /**
@@ -81,7 +84,9 @@ async function measureAll(server, { scenarios, runs, size, write, commit }, sign
   }
 
   if (size !== 1) console.log(`The numbers of documents were ${size} times those shown.\n`);
-  const tables = [formatDetails(results), formatScale(results), formatTargets(results)];
+  const tables = [formatDetails, formatLists, formatScale, formatTargets].map((format) =>
+    format(results),
+  );
   console.log(tables.filter(Boolean).join('\n\n'));
   if (write) writeDocs(readResults());
   if (failedIds.length > 0) throw new CliError(`These scenarios failed: ${failedIds.join(' ')}`);

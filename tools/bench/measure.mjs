@@ -7,6 +7,7 @@ import { assertSameLeaves } from '../shared/snapshot.js';
 import { withTempDir } from '../shared/temp-dir.js';
 import { runVariants } from '../shared/variants.js';
 import { createLeaves } from '../sample-data/datasets.mjs';
+import { LIST_LENGTH } from './app/queries.mjs';
 import { withPeakMemory } from './memory.mjs';
 import { withAppClient, withBrowserClients, withNodeClient } from './runtimes.mjs';
 import { VARIANTS } from './scenarios.mjs';
@@ -33,11 +34,12 @@ const SCALE_METHODS = {
 /**
  * @typedef {object} RunContext
  * @property {Server} server
- * @property {import('../servers/link-process.mjs').LinkProcess} [proxy] - Except for first visits.
- * @property {import('../servers/nginx.mjs').Nginx} [site] - Only for first visits.
+ * @property {import('../servers/link-process.mjs').LinkProcess} [proxy] - Unless there is a site.
+ * @property {import('../servers/nginx.mjs').Nginx} [site] - Only for the apps in app/.
  * @property {Scenario} scenario
  * @property {string} source - The name of a database that contains the scenario's documents.
  * @property {import('./scenarios.mjs').Row} row
+ * @property {string} rowId - Its key in the scenario.
  * @property {import('./scenarios.mjs').Variant} variant
  * @property {string} variantId - Its key in `VARIANTS`.
  */
@@ -69,8 +71,11 @@ export function measureScenario(server, scenario, runs) {
   return server.withDatabase(async (source) => {
     await server.seed(source, scenario);
     if (scenario.group === 'scale') return measureScale({ server, scenario, source });
-    if (scenario.group === 'visits') {
-      return withSite(scenario, server.getUrl(source), (site) =>
+    if (scenario.group === 'visits' || scenario.group === 'lists') {
+      // An admin would upload the design document, and the next run would download it.
+      const url =
+        scenario.group === 'lists' ? await server.addMember(source) : server.getUrl(source);
+      return withSite(scenario, url, (site) =>
         measureRows({ server, site, scenario, source }, rounds),
       );
     }
@@ -82,7 +87,7 @@ export function measureScenario(server, scenario, runs) {
 }
 
 /**
- * @param {Omit<RunContext, 'row' | 'variant' | 'variantId'>} context
+ * @param {Omit<RunContext, 'row' | 'rowId' | 'variant' | 'variantId'>} context
  * @param {number} runs
  */
 async function measureRows(context, runs) {
@@ -102,6 +107,7 @@ async function measureRows(context, runs) {
       const run = await TASKS[row.task]({
         ...context,
         row,
+        rowId,
         variantId,
         variant: VARIANTS[variantId],
       });
@@ -176,16 +182,17 @@ function withCopy(directory, use) {
  *
  * @param {RunContext} context
  */
-function runVisit({ server, site, scenario, source, variant, variantId }) {
+function runVisit({ server, site, scenario, source, row, rowId, variant, variantId }) {
   return withLink(site, async (link) => {
     await resetLink(link, scenario);
-    const url = `https://127.0.0.1:${link.port}/${variantId}/`;
+    const url = `https://127.0.0.1:${link.port}/${rowId}/${variantId}/`;
     const earlierRequests = site.readAccessLog().length;
     return withAppClient({ variant, url }, async (client) => {
       const times = await client.call('waitForDocs');
       const { bytesDown, bytesUp } = await link.getTraffic();
       const requests = site.readAccessLog().length - earlierRequests;
       await checkResult(server, client, source, scenario.docCount);
+      if (row.list) await checkList(client, scenario);
       return { ...times, requests, bytesDown, bytesUp };
     });
   });
@@ -355,6 +362,18 @@ async function checkResult(server, client, name, docCount) {
     server.readLeafRevs(name),
   ]);
   assertSameLeaves(local, remote, docCount);
+}
+
+/**
+ * @param {Client} client
+ * @param {Scenario} scenario - Its documents must be in the order of their edits.
+ * @throws Unless the app lists the newest notes.
+ */
+async function checkList(client, { dataset, docCount }) {
+  const notes = await createLeaves(dataset, Math.max(0, docCount - LIST_LENGTH), docCount);
+  const newestIds = notes.map(({ _id }) => _id).reverse();
+  const listedIds = await client.call('readListedIds');
+  if (listedIds.join() !== newestIds.join()) throw new Error('the list shows the wrong notes');
 }
 
 /**

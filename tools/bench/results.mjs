@@ -15,6 +15,11 @@ const RESULTS_FILE = join(root, RESULTS_PATH);
  * @property {number} ms
  * @property {number} [firstMs] - For a first visit: the time until the first documents were stored.
  * @property {number} [notesMs] - For a first visit with files: the time until all notes were stored.
+ * @property {number} [rowsMs] - For a list: the time until it had rows.
+ * @property {number} [rightListMs] - For a list: the time until it showed the newest notes.
+ * @property {number} [indexedMs] - For a list: the time until a query had covered all notes.
+ * @property {number} [longestTaskMs] - For a list: on the main thread, or 0 if no task was long.
+ * @property {number} [loadMs] - For a list: from the navigation to the start of the other times.
  * @property {number} [requests] - Including CORS preflights.
  * @property {number} [bytesDown]
  * @property {number} [bytesUp]

@@ -89,11 +89,11 @@ export function withBrowserClients({ variant, tabs }, use) {
 }
 
 /**
- * Starts a new browser with a new profile, and navigates to a build of the app in app/.
+ * Starts a new browser with a new profile, and navigates to a build of an app in app/.
  *
  * @template T
  * @param {{ variant: Variant, url: string }} options
- * @param {(client: Client) => Promise<T>} use - Its client has the methods of app/main.mjs.
+ * @param {(client: Client) => Promise<T>} use - Its client has the methods of that app.
  */
 export function withAppClient({ variant, url }, use) {
   const visit = async (/** @type {import('puppeteer-core').Browser} */ browser) => {

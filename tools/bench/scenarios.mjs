@@ -14,6 +14,9 @@ const SLOW_RUNS = 3;
 /** The round-trip time between the cluster's nodes in the report of the `r=1` recipe, in ms. */
 const DISTANT_NODES_RTT_MS = 166;
 
+/** Browsers only report a task that takes at least this long, in ms (W3C Long Tasks API). */
+export const LONG_TASK_MS = 50;
+
 /**
  * The connections of a new device. Slow 4G is Lighthouse's default for mobile devices.
  *
@@ -57,17 +60,31 @@ export const VARIANTS = {
     usesPlugin: true,
     options: { fastSync: { filesLast: true } },
   },
+  first: {
+    label: 'Plugin with `first`',
+    usesPlugin: true,
+    options: { fastSync: { first: { limit: 200 } } },
+  },
   minimal: { label: 'Minimal pull', usesPlugin: false, options: {}, usesMinimalPull: true },
   storage: { label: '`bulkDocs` alone', usesPlugin: false, options: {} },
 };
 
 /**
+ * How the app with an index gets its list of the newest notes.
+ *
+ * @typedef {object} List
+ * @property {keyof typeof import('./app/queries.mjs').QUERIES} query
+ * @property {{ adapter?: string, view_update_changes_batch_size?: number }} [databaseOptions]
+ */
+
+/**
  * @typedef {object} Row
  * @property {string} title - In Markdown.
  * @property {string[]} variants - Keys of `VARIANTS`. A row without `COMPARED_VARIANTS` only serves
- *   a target.
+ *   a target, or the advice on indexes.
  * @property {'visit' | 'pull' | 'push' | 'live' | 'reopen' | 'firstEdit' | 'localToLocal'
  *   | 'remoteToRemote'} [task] - Unset in the scale scenario.
+ * @property {List} [list] - For a visit: open the app with an index.
  * @property {number} [tabs] - Default: 1.
  * @property {boolean} [isRoundRobin] - In a cluster: the nodes take turns with the requests. By
  *   default, the load balancer is sticky.
@@ -76,10 +93,11 @@ export const VARIANTS = {
 /**
  * @typedef {object} Scenario
  * @property {string} id
- * @property {'visits' | 'browser' | 'node' | 'scale' | 'reports'} group - `reports` reproduces two
- *   published reports of slow replication, in Node, and has its own section in the docs.
+ * @property {'lists' | 'visits' | 'browser' | 'node' | 'scale' | 'reports'} group - `lists` has the
+ *   app with an index. `reports` reproduces two published reports of slow replication, in Node.
  * @property {keyof typeof import('../sample-data/datasets.mjs').DATASETS} dataset
  * @property {number} docCount
+ * @property {boolean} [hasOrderedFeed] - Whether the changes feed roughly follows the dataset.
  * @property {number} [rttMs] - The round-trip time to the server. Default: 0.
  * @property {number} [bytesPerSecond] - The bandwidth in each direction. Default: unlimited.
  * @property {{ label: string, downBytesPerSecond: number, upBytesPerSecond: number, rttMs: number }}
@@ -95,6 +113,25 @@ export const COMPARED_VARIANTS = ['builtin', 'tuned', 'plugin'];
 
 /** @type {Scenario[]} */
 export const SCENARIOS = [
+  createListScenario('list-cable', 'cable', {
+    find: createListRow('a pouchdb-find index', { query: 'find' }),
+    indexeddb: createListRow('a pouchdb-find index in `indexeddb`', {
+      query: 'find',
+      databaseOptions: { adapter: 'indexeddb' },
+    }),
+    largeBatches: createListRow(
+      'a pouchdb-find index in batches of 250',
+      { query: 'find', databaseOptions: { view_update_changes_batch_size: 250 } },
+      ['plugin'],
+    ),
+    memory: createListRow('a list sorted in memory', { query: 'memory' }, ['plugin']),
+  }),
+  createListScenario('list-4g', '4g', {
+    find: createListRow('a pouchdb-find index', { query: 'find' }),
+  }),
+  createListScenario('list-view-cable', 'cable', {
+    view: createListRow('a map/reduce view', { query: 'view' }),
+  }),
   createVisitScenario('slow-4g', 50),
   createVisitScenario('4g', 500),
   createVisitScenario('4g', 5000, ['noWasm', 'minimal']),
@@ -265,7 +302,8 @@ export const SCENARIOS = [
  * @property {string} scenario - An ID.
  * @property {[row: string, variant: string]} numerator
  * @property {[row: string, variant: string]} denominator
- * @property {'ms' | 'firstMs' | 'notesMs' | 'bytesDown'} [metric] - Default: `ms`.
+ * @property {keyof import('./results.mjs').Run} [metric] - Default: `ms`.
+ * @property {number} [floor] - A lower value of the metric counts as this one. Default: 0.
  * @property {number} [atMost]
  * @property {number} [atLeast]
  * @property {boolean} [isHiddenIfMet]
@@ -273,6 +311,7 @@ export const SCENARIOS = [
 
 /** @type {Target[]} */
 export const TARGETS = [
+  ...SCENARIOS.filter(({ group }) => group === 'lists').flatMap(createListTargets),
   // With few notes, or until the first ones, the time saved barely pays for the plugin's download.
   createVisitTarget('visit-slow-4g-50', 'builtin', 1.05),
   createVisitTarget('visit-slow-4g-50', 'tuned', 1.05),
@@ -373,6 +412,65 @@ function describeSetup({ group, docCount, rttMs, bytesPerSecond, link, cluster }
   if (bytesPerSecond) limits.push(`${formatCount(bytesPerSecond / 1000)} kB/s`);
   const platform = group === 'browser' ? 'Chromium with `idb`' : 'Node';
   return `${limits.join(', ') || 'local server'}, ${platform}`;
+}
+
+/**
+ * @param {string} id
+ * @param {keyof typeof LINKS} linkId
+ * @param {Record<string, Row>} rows
+ * @returns {Scenario}
+ */
+function createListScenario(id, linkId, rows) {
+  return {
+    id,
+    group: 'lists',
+    dataset: 'editedNotes',
+    docCount: 5000,
+    hasOrderedFeed: true,
+    link: LINKS[linkId],
+    rows,
+  };
+}
+
+/**
+ * @param {string} description - What the app has, in Markdown.
+ * @param {List} list
+ * @param {string[]} [variants]
+ * @returns {Row}
+ */
+function createListRow(description, list, variants = [...COMPARED_VARIANTS, 'first']) {
+  return { title: `5,000 notes with ${description}`, task: 'visit', list, variants };
+}
+
+/**
+ * @param {Scenario} scenario - Of the app with an index.
+ * @returns {Target[]}
+ */
+function createListTargets(scenario) {
+  /** @type {(Partial<Target> & { name: string, of: string, to: string })[]} */
+  const limits = [
+    { name: 'list is right', metric: 'rightListMs', of: 'first', to: 'builtin', atMost: 0.1 },
+    { name: 'all stored', metric: 'ms', of: 'plugin', to: 'tuned', atMost: 0.75 },
+    { name: 'list has rows', metric: 'rowsMs', of: 'plugin', to: 'builtin', atMost: 1 },
+    {
+      name: 'longest task',
+      metric: 'longestTaskMs',
+      of: 'plugin',
+      to: 'builtin',
+      atMost: 1,
+      floor: LONG_TASK_MS,
+    },
+  ];
+  const rows = Object.entries(scenario.rows).filter(([, row]) => row.variants.includes('builtin'));
+  return rows.flatMap(([rowId, row]) =>
+    limits.map(({ name, of, to, ...limit }) => ({
+      title: `${describeRow(scenario, row)}, ${name}: ${VARIANTS[of].label} / ${VARIANTS[to].label}`,
+      scenario: scenario.id,
+      numerator: [rowId, of],
+      denominator: [rowId, to],
+      ...limit,
+    })),
+  );
 }
 
 /**

@@ -1,16 +1,16 @@
 // The benchmark's CouchDB and its temporary databases. These requests are never timed.
 import { randomUUID } from 'node:crypto';
 import pMap from 'p-map';
-import { basicAuthorization, startCouchDB } from '../servers/couchdb.mjs';
+import { basicAuthorization, createSecret, startCouchDB } from '../servers/couchdb.mjs';
 import { CliError } from '../../scripts/lib/run.mjs';
 import { getLeafRevs } from '../shared/snapshot.js';
 import { createLeaves } from '../sample-data/datasets.mjs';
 
-/** Documents per request when seeding. Larger requests are hardly faster. */
-const SEED_BATCH_DOCS = 5000;
+/** Larger requests are hardly faster. With two at once, the server need not wait for the next. */
+const FAST_SEEDING = { batchDocs: 5000, concurrency: 2 };
 
-/** Concurrent requests when seeding, so that the server need not wait for the next batch. */
-const SEED_CONCURRENCY = 2;
+/** CouchDB sorts the documents of a request by ID, so only small ones keep the feed in order. */
+const ORDERED_SEEDING = { batchDocs: 20, concurrency: 1 };
 
 export class Server {
   #couchdb;
@@ -18,6 +18,8 @@ export class Server {
   #clientUrl;
   /** @type {Set<string>} */
   #databases = new Set();
+  /** @type {Map<string, string>} The path and revision of a member's document, by database. */
+  #members = new Map();
 
   /** Connects to the server at `COUCH_URL`, or starts one. */
   static async start() {
@@ -90,17 +92,39 @@ export class Server {
   }
 
   /**
+   * Creates a user who may write the database's documents, except for design documents. The user
+   * is deleted with the database.
+   *
+   * @param {string} name
+   * @returns {Promise<string>} The database's URL, with that user's credentials.
+   */
+  async addMember(name) {
+    // CouchDB's official Docker image lacks this database at first.
+    await this.#request('GET', '_users').catch(() => this.#request('PUT', '_users'));
+    const user = { name, password: createSecret(), type: 'user', roles: [] };
+    const path = `_users/org.couchdb.user:${name}`;
+    const { rev } = await this.#request('PUT', path, user);
+    this.#members.set(name, `${path}?rev=${rev}`);
+    await this.#request('PUT', `${name}/_security`, { members: { names: [name] } });
+    const url = new URL(this.getUrl(name));
+    url.username = user.name;
+    url.password = user.password;
+    return url.href;
+  }
+
+  /**
    * @param {string} name
    * @param {import('./scenarios.mjs').Scenario} scenario
    */
-  async seed(name, { dataset, docCount }) {
-    const batchCount = Math.ceil(docCount / SEED_BATCH_DOCS);
-    const starts = Array.from({ length: batchCount }, (_, index) => index * SEED_BATCH_DOCS);
+  async seed(name, { dataset, docCount, hasOrderedFeed }) {
+    const { batchDocs, concurrency } = hasOrderedFeed ? ORDERED_SEEDING : FAST_SEEDING;
+    const batchCount = Math.ceil(docCount / batchDocs);
+    const starts = Array.from({ length: batchCount }, (_, index) => index * batchDocs);
     const writeBatch = async (/** @type {number} */ start) => {
-      const end = Math.min(start + SEED_BATCH_DOCS, docCount);
+      const end = Math.min(start + batchDocs, docCount);
       await this.write(name, await createLeaves(dataset, start, end));
     };
-    await pMap(starts, writeBatch, { concurrency: SEED_CONCURRENCY });
+    await pMap(starts, writeBatch, { concurrency });
   }
 
   /**
@@ -138,7 +162,9 @@ export class Server {
 
   /** @param {string} name */
   async #deleteDatabase(name) {
-    if (this.#databases.delete(name)) await this.#request('DELETE', name);
+    if (!this.#databases.delete(name)) return;
+    await this.#request('DELETE', name);
+    if (this.#members.has(name)) await this.#request('DELETE', this.#members.get(name));
   }
 
   /**

@@ -1,4 +1,4 @@
-// Serves the app of the first visits and its database from one origin, with TLS, HTTP/2 and gzip.
+// Serves an app from app/ and its database from one origin, with TLS, HTTP/2 and gzip.
 import { join } from 'node:path';
 import { build } from 'vite';
 import { installNginx, startNginxServer } from '../servers/nginx.mjs';
@@ -6,29 +6,16 @@ import { withTempDir } from '../shared/temp-dir.js';
 import { VARIANTS } from './scenarios.mjs';
 
 /**
- * Adds the plugin to the app's bundle. With an import in main.mjs, the size of the other variants
- * would depend on how much of it tree shaking removes.
- *
- * @type {import('vite').Plugin}
- */
-const ADD_FAST_SYNC = {
-  name: 'add-fast-sync',
-  transformIndexHtml: {
-    order: 'pre',
-    handler: () => [{ tag: 'script', attrs: { type: 'module', src: './register-plugin.mjs' } }],
-  },
-};
-
-/**
  * @typedef {object} AppConfig
  * @property {import('./scenarios.mjs').Variant} variant
+ * @property {import('./scenarios.mjs').List} [list] - Only for the app with an index.
  * @property {number} docCount - How many documents to wait for. Each must have a single leaf.
  * @property {string} databasePath - On the app's origin.
  * @property {{ username: string, password: string }} auth
  */
 
 /**
- * Serves a build for each of the scenario's variants at `/VARIANT_ID/`, until `use` settles.
+ * Serves a build for each of the scenario's cells at `/ROW_ID/VARIANT_ID/`, until `use` settles.
  *
  * @template T
  * @param {import('./scenarios.mjs').Scenario} scenario
@@ -42,9 +29,11 @@ export async function withSite({ docCount, rows }, databaseUrl, use) {
   const databasePath = `/couchdb${pathname}`;
   const auth = { username: decodeURIComponent(username), password: decodeURIComponent(password) };
   return withTempDir(async (directory) => {
-    for (const variantId of rows.visit.variants) {
-      const config = { variant: VARIANTS[variantId], docCount, databasePath, auth };
-      await buildApp(config, join(directory, variantId));
+    for (const [rowId, { variants, list }] of Object.entries(rows)) {
+      for (const variantId of variants) {
+        const config = { variant: VARIANTS[variantId], list, docCount, databasePath, auth };
+        await buildApp(config, join(directory, rowId, variantId));
+      }
     }
     const directives = `
       root "${directory}";
@@ -76,7 +65,7 @@ export async function buildApp(config, outDir) {
     base: './',
     configFile: false,
     logLevel: 'error',
-    plugins: config.variant.usesPlugin ? [ADD_FAST_SYNC] : [],
+    plugins: [addScripts(listScripts(config))],
     define: {
       global: 'globalThis',
       'globalThis.APP_CONFIG': JSON.stringify(config),
@@ -85,4 +74,33 @@ export async function buildApp(config, outDir) {
     },
     build: { outDir },
   });
+}
+
+/**
+ * Lists the app's modules in the order in which they run. If the app imported PouchDB's plugins,
+ * the size of a build without them would depend on how much tree shaking removes.
+ *
+ * @param {AppConfig} config
+ */
+function listScripts({ variant, list }) {
+  const scripts = [];
+  if (variant.usesPlugin) scripts.push('./register-plugin.mjs');
+  if (list?.query === 'find') scripts.push('./register-find.mjs');
+  if (list?.databaseOptions?.adapter === 'indexeddb') scripts.push('./register-indexeddb.mjs');
+  scripts.push(list ? './list-main.mjs' : './main.mjs');
+  return scripts;
+}
+
+/**
+ * @param {string[]} paths - The modules to add to index.html.
+ * @returns {import('vite').Plugin}
+ */
+function addScripts(paths) {
+  /** @type {import('vite').HtmlTagDescriptor[]} */
+  const tags = paths.map((src) => ({
+    tag: 'script',
+    attrs: { type: 'module', src },
+    injectTo: 'head',
+  }));
+  return { name: 'add-scripts', transformIndexHtml: { order: 'pre', handler: () => tags } };
 }

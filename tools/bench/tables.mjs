@@ -5,6 +5,7 @@ import { median, summarize } from '../shared/statistics.js';
 import {
   COMPARED_VARIANTS,
   describeRow,
+  LONG_TASK_MS,
   MEMORY_TARGET_BYTES,
   SCENARIOS,
   TARGETS,
@@ -12,6 +13,14 @@ import {
 } from './scenarios.mjs';
 
 const COMPARED_LABELS = COMPARED_VARIANTS.map((id) => VARIANTS[id].label);
+
+const LIST_HEADINGS = [
+  'List has rows',
+  'List is right',
+  'All stored',
+  'Index caught up',
+  'Longest task',
+];
 
 /** @typedef {import('./results.mjs').Cell} Cell */
 /** @typedef {import('./results.mjs').Results} Results */
@@ -110,6 +119,51 @@ export function formatDetails(results) {
   return formatTable(['', 'Variant', 'Time', 'Requests', 'Download', 'Upload'], lines);
 }
 
+/**
+ * Formats a table for each row of the app with an index.
+ *
+ * @param {Results} results
+ */
+export function formatLists(results) {
+  const rows = listRows(results).filter(({ scenario }) => scenario.group === 'lists');
+  const tables = rows.map(({ scenario, rowId, title, cells }) => {
+    const { list } = scenario.rows[rowId];
+    const lines = Object.entries(cells).map(([variantId, cell]) => [
+      VARIANTS[variantId].label,
+      ...formatListCell(cell, list),
+    ]);
+    return formatTable([title, ...LIST_HEADINGS], lines);
+  });
+  return tables.join('\n\n');
+}
+
+/**
+ * @param {Cell} cell
+ * @param {import('./scenarios.mjs').List} list
+ * @returns {string[]} The columns of `LIST_HEADINGS`.
+ */
+function formatListCell(cell, { query }) {
+  return [
+    formatTime(cell, 'rowsMs'),
+    formatTime(cell, 'rightListMs'),
+    formatTime(cell, 'ms'),
+    query === 'memory' ? 'no index' : formatTime(cell, 'indexedMs'),
+    formatLongestTask(cell),
+  ];
+}
+
+/**
+ * Formats the median, and the maximum if that is longer: "under 50 ms (up to 82)".
+ *
+ * @param {Cell} cell
+ */
+function formatLongestTask({ runs }) {
+  const times = summarize(runs.map((run) => run.longestTaskMs));
+  const isLong = times.median >= LONG_TASK_MS;
+  const text = isLong ? `${formatCount(times.median)} ms` : `under ${LONG_TASK_MS} ms`;
+  return times.max > times.median ? `${text} (up to ${formatCount(times.max)})` : text;
+}
+
 /** @param {Results} results */
 export function formatScale(results) {
   const rows = listRows(results).filter(isScaleRow);
@@ -130,8 +184,8 @@ export function formatTargets(results) {
     const [numerator, denominator] = [target.numerator, target.denominator].map(
       ([rowId, variantId]) => cells[rowId][variantId],
     );
-    const { title, metric, atMost, atLeast, isHiddenIfMet } = target;
-    const ratios = getRatios(numerator, denominator, metric);
+    const { title, atMost, atLeast, isHiddenIfMet } = target;
+    const ratios = getRatios(numerator, denominator, target);
     const isMet = atMost ? ratios.median <= atMost : ratios.median >= atLeast;
     if (isMet && isHiddenIfMet) return [];
     const limit = atMost ? `at most ${atMost}` : `at least ${atLeast}`;
@@ -166,11 +220,12 @@ function formatMemoryTargets(results) {
  *
  * @param {Cell} numerator
  * @param {Cell} denominator
- * @param {Metric} [metric]
+ * @param {import('./scenarios.mjs').Target} target
  */
-function getRatios(numerator, denominator, metric = 'ms') {
+function getRatios(numerator, denominator, { metric = 'ms', floor = 0 }) {
+  const getValue = (/** @type {import('./results.mjs').Run} */ run) => Math.max(run[metric], floor);
   return summarize(
-    numerator.runs.map((run, round) => run[metric] / denominator.runs[round][metric]),
+    numerator.runs.map((run, round) => getValue(run) / getValue(denominator.runs[round])),
   );
 }
 

@@ -19,6 +19,12 @@ const NOTES_PER_FILE = 40;
 /** The sizes of the notebook's files, in bytes. */
 const FILE_BYTES = { screenshot: 3e5, photo: 1.5e6, scan: 7e6 };
 
+/** When the oldest of the edited notes was saved, in ms since the epoch. */
+const FIRST_EDIT_MS = Date.UTC(2024, 0, 1);
+
+/** The time between two edits, in ms. Only their order matters. */
+const EDIT_INTERVAL_MS = 3_600_000;
+
 /** Matches a paragraph of sentences, as opposed to a heading, a list, a table or code. */
 const PROSE_PATTERN = /^[A-Z][^|{}<>=]{80,}[.:]$/;
 
@@ -32,6 +38,8 @@ export const DATASETS = {
   medium: (index, prose) => createPlainDoc(index, prose, MEDIUM_TEXT_LENGTH),
   notes: createNote,
   randomIdNotes: createRandomIdNote,
+  editedNotes: (index, prose) =>
+    createRandomIdNote(index, prose, { editedAt: FIRST_EDIT_MS + index * EDIT_INTERVAL_MS }),
   attachments: createFileDoc,
   notebook: createNotebookDoc,
 };
@@ -106,10 +114,11 @@ function createNote(index, prose) {
  *
  * @param {number} index
  * @param {string} prose
+ * @param {object} [otherFields]
  */
-function createRandomIdNote(index, prose) {
+function createRandomIdNote(index, prose, otherFields) {
   const id = `note:${md5(String(index))}`;
-  const body = { type: 'note', text: getExcerpt(prose, index, NOTE_LENGTH) };
+  const body = { type: 'note', text: getExcerpt(prose, index, NOTE_LENGTH), ...otherFields };
   const generation = index % 2 === 0 ? 1 : 5;
   return [createLeaf(id, body, generation)];
 }

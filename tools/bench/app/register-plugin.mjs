@@ -1,4 +1,4 @@
-// Runs before main.mjs, in the variants that use the plugin.
+// Runs before the app, in the variants that use the plugin.
 import PouchDB from 'pouchdb';
 import fastSync from '../../../dist/index.js';
 
