@@ -400,6 +400,26 @@ test('the example of the "first" option can read the documents that its event li
   assert.equal(output, `${SEEDED_DOC_COUNT} true\n`);
 });
 
+test('the examples of lists and indexes open their databases, and list the newest notes', async (t) => {
+  const projectDir = await createViteProject(
+    t,
+    `import PouchDB from 'pouchdb';
+    ${usage.extract("adapter: 'indexeddb'")}
+    const outcome = { adapter: db.adapter };
+    {
+      ${usage.extract('view_update_changes_batch_size').replace("'notes'", "'other'")}
+      await db.bulkDocs([2, 3, 1].map((editedAt) => ({ type: 'note', editedAt })));
+      const scheduleRefresh = () => {
+        const editTimes = listNewest().map(({ editedAt }) => editedAt);
+        if (editTimes.length === 3) window.outcome = { ...outcome, editTimes };
+      };
+      ${usage.extract('function listNewest')}
+    }`,
+  );
+  const { outcome } = await openIndexPage(t, chromium, await buildWithVite(projectDir));
+  assert.deepEqual(outcome, { adapter: 'indexeddb', editTimes: [3, 2, 1] });
+});
+
 test("the examples of pouchdb-doctor's diagnose() work in Node", async (t) => {
   const couch = await startSeededServer(t);
   const doctorModuleUrl = pathToFileURL(join(REPO_DIR, 'tools/doctor/index.js'));

@@ -91,7 +91,13 @@ describe('the arguments of the benchmark', () => {
 });
 
 describe('the results of the benchmark', () => {
-  test('match the README, docs/benchmarks.md and the chart', () => {
+  test('cover every scenario', () => {
+    const { scenarios } = readResults();
+    const missingIds = SCENARIOS.map(({ id }) => id).filter((id) => !scenarios[id]);
+    assert.deepEqual(missingIds, [], `run \`npm run bench -- --write ${missingIds.join(' ')}\``);
+  });
+
+  test('match the README, the docs and the chart', () => {
     for (const [path, content] of Object.entries(generateDocs(readResults()))) {
       const message = `${path} is out of date: run \`npm run bench -- --docs\``;
       assert.equal(readFileSync(join(root, path), 'utf8'), content, message);
@@ -117,7 +123,7 @@ describe('the results of the benchmark', () => {
     assert.deepEqual(files['docs/benchmarks.md'].match(/^- Commit .*/gm), [
       '- Commit abc1234, measured on 2000-01-01: 1 core, Node 20.',
     ]);
-    assert.equal(files['README.md'].match(/( \| [\d.]+ s){3} \|$/gm).length, 8);
+    assert.equal(files['README.md'].match(/( \| [\d.]+ s){3} \|$/gm).length, 10);
     assert.doesNotMatch(Object.values(files).join(), /different machines/);
 
     scenarios.upload.commit = 'def5678';
@@ -171,12 +177,34 @@ describe('the results of the benchmark', () => {
     assert.match(table, /Plugin \/ `batch_size: 1000` \| at most 1 \| 1\.50 .* \*\*missed/);
   });
 
-  test('begin with the smallest first visit in the README', () => {
+  test('begin with the app with an index in the README, and keep the smallest first visit', () => {
     const results = readResults();
-    Object.assign(results.scenarios, makeResults('visit-slow-4g-50').scenarios);
+    Object.assign(results.scenarios, makeResults('list-cable').scenarios);
+    for (const run of results.scenarios['list-cable'].cells.find.first.runs) run.rightListMs = 110;
     const files = generateDocs(results);
-    assert.match(files['README.md'], /measured:begin.*\n.*\n.*\n\| First visit with 50 notes/);
-    assert.match(files['docs/benchmark-chart.svg'], /First visit with 50 notes/);
+    const [list, stored, visit] = files['README.md']
+      .split('measured:begin')[1]
+      .split('\n')
+      .slice(3);
+    assert.match(list, /index .* listed, plugin with `first` \| 1\.20 s \| 1\.20 s \| 0\.11 s \|/);
+    assert.match(stored, /all notes are stored.* \| 1\.00 s \| 1\.00 s \| 1\.00 s \|/);
+    assert.match(visit, /First visit with 50 notes/);
+    assert.match(
+      files['docs/benchmark-chart.svg'],
+      /with first 0\.11 s;.*First visit with 50 notes/,
+    );
+  });
+
+  test("are the source of the README's prose and of the advice on indexes", () => {
+    const scenarios = {
+      ...makeResults('list-cable').scenarios,
+      ...makeResults('list-4g', { builtin: [7300, 7300, 7300], tuned: [2100, 2100, 2100] })
+        .scenarios,
+    };
+    for (const run of scenarios['list-cable'].cells.memory.plugin.runs) run.rightListMs = 440;
+    const files = generateDocs({ scenarios });
+    assert.match(files['README.md'], /7\.3 times as fast as PouchDB alone, and 2\.1 times as fast/);
+    assert.match(files['docs/usage.md'], /in memory \| 0\.30 s \| 0\.44 s \| 1\.00 s \|/);
   });
 
   test('of a first visit are compared with the targets for its size and connection', () => {

@@ -1,5 +1,6 @@
 // Renders the README's chart as SVG, with a light and a dark color scheme. Lengths are in pixels.
 import { formatSeconds } from '../shared/format.js';
+import { COMPARED_VARIANTS } from './scenarios.mjs';
 import { getMedian } from './tables.mjs';
 
 const WIDTH = 760;
@@ -13,6 +14,7 @@ const BAR_LABELS = {
   builtin: 'PouchDB',
   tuned: 'PouchDB with batch_size: 1000',
   plugin: 'pouchdb-fast-sync',
+  first: 'pouchdb-fast-sync with first',
 };
 
 const FONT_FAMILY = "system-ui, -apple-system, 'Segoe UI', Roboto, 'Liberation Sans', sans-serif";
@@ -21,31 +23,24 @@ const STYLE = `
   svg { color: #1c1b19; } rect, text { fill: currentColor; }
   .bold { font-weight: 600; }
   .background { color: #fbfaf7; } .muted { color: #5d594f; }
-  .builtin { color: #d98e2b; } .tuned { color: #8474c4; } .plugin { color: #0d8a80; }
+  .builtin { color: #d98e2b; } .tuned { color: #8474c4; } .plugin, .first { color: #0d8a80; }
   @media (prefers-color-scheme: dark) {
     svg { color: #eceae4; }
     .background { color: #14171a; } .muted { color: #aaa69b; }
-    .builtin { color: #d08a2e; } .tuned { color: #8f80d6; } .plugin { color: #2ba89b; }
+    .builtin { color: #d08a2e; } .tuned { color: #8f80d6; } .plugin, .first { color: #2ba89b; }
   }`;
 
 /** @typedef {import('./tables.mjs').MeasuredRow} MeasuredRow */
 /** @typedef {{ svg: string, altText: string }} Chart */
 
 /**
- * Renders the median times of first visits as groups of bars, all on the same scale.
+ * Renders the median times of first syncs as groups of bars, all on the same scale.
  *
  * @param {MeasuredRow[]} rows
  * @returns {Chart}
  */
 export function renderBarChart(rows) {
-  const groups = rows.map(({ title, cells }) => ({
-    title,
-    bars: Object.entries(BAR_LABELS).map(([variantId, label]) => ({
-      variantId,
-      label,
-      ms: getMedian(cells[variantId], 'ms'),
-    })),
-  }));
+  const groups = rows.flatMap(createBarGroups);
   const maxMs = Math.max(...groups.flatMap(({ bars }) => bars.map(({ ms }) => ms)));
   const elements = groups.flatMap((group, index) =>
     renderBarGroup(group, BAR_GROUPS.top + index * BAR_GROUPS.spacing, maxMs),
@@ -55,11 +50,36 @@ export function renderBarChart(rows) {
     return `${title}: ${times.join(', ')}`;
   });
   return createChart({
-    title: 'From opening the app until all notes are stored',
+    title: 'The first sync on a new device',
     figures: figures.join('; '),
     height: BAR_GROUPS.top + groups.length * BAR_GROUPS.spacing,
     elements,
   });
+}
+
+/**
+ * A row that has `first` gets a group for its list too.
+ *
+ * @param {MeasuredRow} row
+ */
+function createBarGroups({ title, cells }) {
+  /**
+   * @param {string[]} variantIds
+   * @param {keyof import('./results.mjs').Run} metric
+   */
+  const createBars = (variantIds, metric) =>
+    variantIds.map((id) => ({
+      variantId: id,
+      label: BAR_LABELS[id],
+      ms: getMedian(cells[id], metric),
+    }));
+  const stored = {
+    title: `${title} until all are stored`,
+    bars: createBars(COMPARED_VARIANTS, 'ms'),
+  };
+  if (!cells.first) return [stored];
+  const bars = createBars(['builtin', 'tuned', 'first'], 'rightListMs');
+  return [{ title: `${title} until the newest are listed`, bars }, stored];
 }
 
 /**

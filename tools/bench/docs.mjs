@@ -1,24 +1,39 @@
-// Generates the chart, and the figures in the README and docs/benchmarks.md. In those two files,
-// only the text between `<!-- NAME:begin -->` and `<!-- NAME:end -->` is replaced.
+// Generates the chart, and the figures in the README, docs/benchmarks.md and docs/usage.md. In those
+// files, only the text between `<!-- NAME:begin -->` and `<!-- NAME:end -->` is replaced.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CliError, root } from '../../scripts/lib/run.mjs';
-import { formatKilobytes } from '../shared/format.js';
 import { renderBarChart } from './charts.mjs';
-import { formatMedians, formatScale, formatTargets, formatTimes, listRows } from './tables.mjs';
+import { formatLoadTimes, formatSizes, formatSummary } from './prose.mjs';
+import {
+  formatIndexAdvice,
+  formatLists,
+  formatMedians,
+  formatScale,
+  formatTargets,
+  formatTimes,
+  listRows,
+} from './tables.mjs';
 
 /** The files that are generated, wholly or in part, by their paths in the repository. */
 export const DOC_PATHS = {
   readme: 'README.md',
   page: 'docs/benchmarks.md',
+  usage: 'docs/usage.md',
   chart: 'docs/benchmark-chart.svg',
 };
 
-/** The first visits in the bar chart: one of each size. */
-const CHART_SCENARIOS = ['visit-slow-4g-50', 'visit-4g-500', 'visit-4g-5000'];
+/** The rows in the bar chart, as scenario and row. It has a first visit of each size. */
+const CHART_ROWS = [
+  'list-cable find',
+  'visit-slow-4g-50 visit',
+  'visit-4g-500 visit',
+  'visit-4g-5000 visit',
+];
 
 /** The rows in the README, as scenario and row. */
 const README_ROWS = [
+  'list-cable find',
   'visit-slow-4g-50 visit',
   'visit-4g-5000 visit',
   'notebook visit',
@@ -46,18 +61,21 @@ export function generateDocs(results) {
   const rows = listRows(results);
   const getRowsOf = (/** @type {string[]} */ ...groups) =>
     rows.filter(({ scenario }) => groups.includes(scenario.group));
-  const readmeRows = rows.filter((row) => README_ROWS.includes(`${row.scenario.id} ${row.rowId}`));
-  const chartRows = rows.filter(({ scenario }) => CHART_SCENARIOS.includes(scenario.id));
-  const chart = renderBarChart(chartRows);
+  const selectRows = (/** @type {string[]} */ names) =>
+    rows.filter(({ scenario, rowId }) => names.includes(`${scenario.id} ${rowId}`));
+  const chart = renderBarChart(selectRows(CHART_ROWS));
 
   return {
     [DOC_PATHS.readme]: fillSections(DOC_PATHS.readme, {
       chart: `![${chart.altText}](${DOC_PATHS.chart})`,
-      measured: formatMedians(readmeRows) + formatSeriesWarning(results),
+      measured: formatMedians(selectRows(README_ROWS)) + formatSeriesWarning(results),
       sizes: formatSizes(results),
+      summary: formatSummary(results),
     }),
     [DOC_PATHS.page]: fillSections(DOC_PATHS.page, {
       environment: listSeries(results).map(formatSeries).join('\n') + formatSeriesWarning(results),
+      lists: formatLists(results),
+      loading: formatLoadTimes(results),
       visits: [
         formatTimes(getRowsOf('visits'), 'Until everything is stored'),
         formatTimes(rows, 'Until all notes are readable', 'notesMs'),
@@ -67,6 +85,7 @@ export function generateDocs(results) {
       scale: formatScale(results),
       targets: formatTargets(results),
     }),
+    [DOC_PATHS.usage]: fillSections(DOC_PATHS.usage, { indexes: formatIndexAdvice(results) }),
     [DOC_PATHS.chart]: chart.svg,
   };
 }
@@ -87,15 +106,6 @@ function fillSections(path, sections) {
     markdown = markdown.replace(pattern, () => [begin, content, end].filter(Boolean).join('\n'));
   }
   return markdown;
-}
-
-/** @param {Results} results */
-function formatSizes({ sizes }) {
-  if (!sizes) return '';
-  return (
-    `A minimal Vite app ships ${formatKilobytes(sizes.withoutPlugin)} of gzipped JavaScript with ` +
-    `PouchDB alone, and ${formatKilobytes(sizes.withPlugin)} with the plugin and its engine.`
-  );
 }
 
 /**

@@ -22,6 +22,14 @@ const LIST_HEADINGS = [
   'Longest task',
 ];
 
+/** The rows of the scenario `list-cable` that docs/usage.md compares, with their labels there. */
+const INDEX_ADVICE_LABELS = {
+  find: 'A pouchdb-find index',
+  largeBatches: 'The index in batches of 250',
+  memory: 'A list sorted in memory',
+  indexeddb: 'The index in `indexeddb`',
+};
+
 /** @typedef {import('./results.mjs').Cell} Cell */
 /** @typedef {import('./results.mjs').Results} Results */
 /** @typedef {keyof import('./results.mjs').Run} Metric */
@@ -64,7 +72,8 @@ export function getMedian({ runs }, metric) {
 }
 
 /**
- * Formats plain medians. A row that has `filesLast` is followed by the times of its notes.
+ * Formats plain medians. A row that has `first` is preceded by the times of its list, and one that
+ * has `filesLast` is followed by the times of its notes.
  *
  * @param {MeasuredRow[]} rows
  */
@@ -72,7 +81,15 @@ export function formatMedians(rows) {
   const lines = rows.flatMap(({ title, cells }) => {
     const format = (/** @type {string[]} */ variantIds, /** @type {Metric} */ metric) =>
       variantIds.map((id) => formatSeconds(getMedian(cells[id], metric)));
-    const line = [title, ...format(COMPARED_VARIANTS, 'ms')];
+    const times = format(COMPARED_VARIANTS, 'ms');
+    if (cells.first) {
+      const listTimes = format(['builtin', 'tuned', 'first'], 'rightListMs');
+      return [
+        [`${title} until the newest are listed, plugin with \`first\``, ...listTimes],
+        ['The same until all notes are stored, without `first`', ...times],
+      ];
+    }
+    const line = [title, ...times];
     if (!cells.filesLast) return [line];
     const noteTimes = format(['builtin', 'tuned', 'filesLast'], 'notesMs');
     return [line, ['The same until all notes are readable, plugin with `filesLast`', ...noteTimes]];
@@ -135,6 +152,23 @@ export function formatLists(results) {
     return formatTable([title, ...LIST_HEADINGS], lines);
   });
   return tables.join('\n\n');
+}
+
+/**
+ * Formats the plugin's medians with each way to get a list.
+ *
+ * @param {Results} results
+ */
+export function formatIndexAdvice(results) {
+  const cells = results.scenarios['list-cable']?.cells;
+  if (!cells) return '';
+  /** @type {Metric[]} */
+  const metrics = ['rowsMs', 'rightListMs', 'ms'];
+  const lines = Object.entries(INDEX_ADVICE_LABELS).map(([rowId, label]) => [
+    label,
+    ...metrics.map((metric) => formatSeconds(getMedian(cells[rowId].plugin, metric))),
+  ]);
+  return formatTable(['', ...LIST_HEADINGS.slice(0, metrics.length)], lines);
 }
 
 /**
