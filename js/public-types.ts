@@ -115,8 +115,9 @@ export interface Options {
   transparentFetch?: boolean | undefined;
   /**
    * Receives diagnostic messages, for example `console`. `debug` gets state changes, retries and
-   * errors that the replication can ignore. `warn` gets fallbacks, restarts and failed attempts.
-   * Without a logger, only warnings about the setup are written, to the console.
+   * errors that the replication can ignore. `warn` gets fallbacks, restarts, failed attempts, and a
+   * `batch_size` that has limited a backlog. Without a logger, only warnings about the setup are
+   * written, to the console.
    *
    * @defaultValue none
    */

@@ -33,11 +33,11 @@ export interface Target extends CheckpointDatabase {
    */
   findLargeUploads?(request: WriteRequest): Promise<LackingFiles[]>;
 
-  /** Lets the app's open indexes catch up with what was written. */
-  waitForIndexes?(signal: AbortSignal): Promise<void>;
+  /** Gives the app's first query time to return with what was written. */
+  waitForFirstQuery?(signal: AbortSignal): Promise<void>;
 
   /** Makes the next write wait until the app's queries have seen the earlier ones, or have timed out. */
-  pauseForIndexes?(signal: AbortSignal): void;
+  restartIndexPause?(signal: AbortSignal): void;
 }
 
 export interface TargetTrees {

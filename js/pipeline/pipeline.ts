@@ -246,7 +246,7 @@ export class Pipeline {
       batchSize: isDiffOnly && !context.hasBuiltinLimits ? undefined : batchSizeOf(context),
       targetPageBytes: maxReadTargetOf(context.pluginOptions),
       hurriesFirstRows: !context.target.isRemote,
-      startsSmall: !isDiffOnly && (context.target.isRemote || this.#hurriesFirstList),
+      startsSmall: !isDiffOnly && (context.target.isRemote || this.#isListWaiting),
       maxBacklogRows: () => this.#pushWindow.maxChanges,
       maxQueryRows: builtinReadSize(context.options.batch_size),
       filter: this.#filter,
@@ -289,7 +289,7 @@ export class Pipeline {
       if (earlierBatches) await earlierBatches;
       if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
-        await target.waitForIndexes?.(this.#signal);
+        await target.waitForFirstQuery?.(this.#signal);
       }
       // Deletions give an index nothing to show, so the next batch counts as the first.
       const hasOnlyDeletions = page.changes.every(({ row }) => row.deleted);
@@ -309,14 +309,14 @@ export class Pipeline {
   #shouldFinishFirst({ changes, pending }: ChangesPage): boolean {
     const { hints, isDiffOnly } = this.#options;
     const { target } = this.#context;
-    if (target.isRemote)
-      return changes.length === BUILTIN_BATCH_SIZE && !hints?.isTargetEmpty && !isDiffOnly;
+    if (isDiffOnly) return false;
+    if (target.isRemote) return changes.length === BUILTIN_BATCH_SIZE && !hints?.isTargetEmpty;
     const minBacklog = hasOpenIndex(target.pouch) ? 1 : MIN_LONG_BACKLOG_CHANGES;
-    return this.#hurriesFirstList && (pending ?? 0) >= minBacklog;
+    return this.#isListWaiting && (pending ?? 0) >= minBacklog;
   }
 
   /** Whether an index needs a pause to answer at all, or a page has nothing to show yet. */
-  get #hurriesFirstList(): boolean {
+  get #isListWaiting(): boolean {
     if (hasOpenIndex(this.#context.target.pouch)) return true;
     return isMainThread && this.#options.since === 0 && !writesWholeBatches(this.#context);
   }

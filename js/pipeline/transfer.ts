@@ -26,9 +26,7 @@ export interface FetchOptions extends Pick<RefreshOptions, 'startSeq' | 'onRepla
   beforeAttachments?: Refresh;
 }
 
-export type TransferWriteOptions = Partial<
-  Pick<WriteRequest, 'deletionIds' | 'isLowPriority' | 'signal'>
-> &
+export type TransferWriteOptions = Partial<Pick<WriteRequest, 'deletionIds' | 'isLowPriority'>> &
   Pick<WriteCallbacks, 'onConfirmed' | 'onFailed'>;
 
 /** Holds connections and WebAssembly memory until its signal aborts. */
@@ -141,12 +139,11 @@ export async function transferAhead(
     const job = transfer.fetch(changes, diff.missing);
     await forEachPart(job, { waitsForAll: false }, async ({ docs }) => {
       if (docs.length === 0) return;
-      // The pause for an index that follows a write has to outlast this transfer.
-      const result = await transfer.write(docs, { signal: parentSignal });
+      const result = await transfer.write(docs);
       // With `new_edits: false`, `bulkDocs` reports only failures.
       if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
     });
-    if (stored.length > 0) context.target.pauseForIndexes?.(parentSignal);
+    if (stored.length > 0) context.target.restartIndexPause?.(parentSignal);
     return stored;
   } finally {
     controller.abort();

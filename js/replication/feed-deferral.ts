@@ -58,7 +58,7 @@ export class FeedDeferral {
     this.#ended.notifyAll();
   }
 
-  /** Makes the pull wait while the push reads, which its writes would slow down. Never rejects. */
+  /** Makes the pull wait for the last deferred read, which its writes would slow down. Never rejects. */
   async yieldToPush(): Promise<void> {
     if (this.#hasEnded) await this.#finished;
   }

@@ -235,7 +235,7 @@ export class Startup {
     const { source, target } = this.#context;
     if (!this.#mayGuess || !isPush) return undefined;
     const start = { since: 0, isTargetEmpty: false, hasRunBefore: false };
-    // A new device has nothing to push. Starting later would mean reading all that the pull writes.
+    // An empty database has nothing to push. Starting later would mean reading all that the pull writes.
     if (pair && (await source.isEmpty())) return start;
     const info = source.needsSequentialRequests ? undefined : serverOf(target)?.infoCache.latest;
     return info && isEmptyDatabase(info) ? { ...start, isTargetEmpty: true } : undefined;

@@ -97,7 +97,6 @@ export const VARIANTS = {
  *   app with an index. `reports` reproduces two published reports of slow replication, in Node.
  * @property {keyof typeof import('../sample-data/datasets.mjs').DATASETS} dataset
  * @property {number} docCount
- * @property {boolean} [hasOrderedFeed] - Whether the changes feed roughly follows the dataset.
  * @property {number} [rttMs] - The round-trip time to the server. Default: 0.
  * @property {number} [bytesPerSecond] - The bandwidth in each direction. Default: unlimited.
  * @property {{ label: string, downBytesPerSecond: number, upBytesPerSecond: number, rttMs: number }}
@@ -426,7 +425,6 @@ function createListScenario(id, linkId, rows) {
     group: 'lists',
     dataset: 'editedNotes',
     docCount: 5000,
-    hasOrderedFeed: true,
     link: LINKS[linkId],
     rows,
   };

@@ -116,8 +116,8 @@ export class Server {
    * @param {string} name
    * @param {import('./scenarios.mjs').Scenario} scenario
    */
-  async seed(name, { dataset, docCount, hasOrderedFeed }) {
-    const { batchDocs, concurrency } = hasOrderedFeed ? ORDERED_SEEDING : FAST_SEEDING;
+  async seed(name, { dataset, docCount, group }) {
+    const { batchDocs, concurrency } = group === 'lists' ? ORDERED_SEEDING : FAST_SEEDING;
     const batchCount = Math.ceil(docCount / batchDocs);
     const starts = Array.from({ length: batchCount }, (_, index) => index * batchDocs);
     const writeBatch = async (/** @type {number} */ start) => {

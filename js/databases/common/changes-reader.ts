@@ -64,7 +64,10 @@ export interface FeedOptions extends FeedControls {
   maxQueryRows: number;
   /** Deliver the first rows of a backlog early, at the cost of an extra batch. */
   hurriesFirstRows: boolean;
-  /** The first page has PouchDB's size, so that its documents are written as early as PouchDB's. */
+  /**
+   * The first page has PouchDB's size, so that its documents are written as early as PouchDB's. The
+   * planned route only does that with `hurriesFirstRows`, and if the feed needs several requests.
+   */
   startsSmall: boolean;
   /** Limits the next page of a local backlog, unless the app has set `batch_size`. */
   maxBacklogRows: () => number;

@@ -1,5 +1,5 @@
 // Divides the writes of a local database into calls of PouchDB's methods.
-import pLimit from 'p-limit';
+import pLimit, { type LimitFunction } from 'p-limit';
 import { hasStatus } from '../../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { isMainThread, yieldToEventLoop } from '../../platform/environment.js';
@@ -23,10 +23,10 @@ const MAIN_THREAD_LIMITS = { firstCount: 100, minCount: 25, maxCount: 250, targe
 export function createLocalWrite(
   pouch: PouchInstance,
   indexPause: IndexPause,
-  slicer: CallSlicer | undefined,
+  enqueueSlice: LimitFunction | undefined,
   bulkDocs: (docs: Doc[]) => Promise<BulkDocsResult[]>,
 ): WriteFunction {
-  const maxDocsPerCall = slicer?.maxDocs ?? Infinity;
+  const maxDocsPerCall = enqueueSlice ? BUILTIN_BATCH_SIZE : Infinity;
   // In Node and in workers, one large write is faster than many small ones.
   let docsPerCall = isMainThread ? MAIN_THREAD_LIMITS.firstCount : maxDocsPerCall;
   return async (tally, { signal, restoreAttachments }) => {
@@ -52,7 +52,7 @@ export function createLocalWrite(
     };
     const run = async (slice: WholeDocument[]) => {
       await indexPause.wait();
-      await (slicer?.run(() => writeSlice(slice)) ?? writeSlice(slice));
+      await (enqueueSlice?.(() => writeSlice(slice)) ?? writeSlice(slice));
     };
     const onFailure = (leaves: WholeDocument, error: unknown) => tally.recordFailure(leaves, error);
     const queue = tally.unsent;
@@ -70,20 +70,10 @@ function fittingCount(writtenCount: number, durationMs: number): number {
 /**
  * Keeps a local database responsive if its adapter runs one statement at a time, as those for SQLite
  * do. An app's read then waits for all earlier calls, which take three statements for each document.
- * So diffs and writes are divided into slices of PouchDB's batch size, and only one slice runs.
+ * So diffs and writes are divided into slices of PouchDB's batch size, and this queue runs one of them.
+ *
+ * @returns `undefined` for the adapters that are known to need no queue.
  */
-export class CallSlicer {
-  /** The documents of a slice, each with all its leaves. */
-  readonly maxDocs = BUILTIN_BATCH_SIZE;
-  readonly #enqueueSlice = pLimit(1);
-
-  /** Returns `undefined` for the adapters that are known to need no slices. */
-  static for(db: PouchInstance): CallSlicer | undefined {
-    return usesIndexedDb(db) || usesLevelDb(db) ? undefined : new CallSlicer();
-  }
-
-  /** Makes the call for one slice as soon as the earlier ones have settled. */
-  run<T>(call: () => Promise<T>): Promise<T> {
-    return this.#enqueueSlice(call);
-  }
+export function createSliceQueue(db: PouchInstance): LimitFunction | undefined {
+  return usesIndexedDb(db) || usesLevelDb(db) ? undefined : pLimit(1);
 }

@@ -52,7 +52,7 @@ import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';
 import type { Source, SourceTrees } from '../source.js';
 import type { Target, TargetTrees } from '../target.js';
 import { CurrentLeaves, type TreeEntry } from './current-leaves.js';
-import { CallSlicer, createLocalWrite } from './local-calls.js';
+import { createLocalWrite, createSliceQueue } from './local-calls.js';
 import { LocalDiff } from './local-diff.js';
 import { PendingWrites } from './pending-writes.js';
 
@@ -71,8 +71,12 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
   readonly #indexPause = new IndexPause(this.pouch, () => this.updateSeq());
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
-  readonly #slicer = CallSlicer.for(this.pouch);
-  readonly #diff = new LocalDiff(this.pouch, (operation) => this.call(operation), this.#slicer);
+  readonly #enqueueSlice = createSliceQueue(this.pouch);
+  readonly #diff = new LocalDiff(
+    this.pouch,
+    (operation) => this.call(operation),
+    this.#enqueueSlice,
+  );
 
   constructor(pouch: PouchInstance, log: Log) {
     super(pouch, log);
@@ -217,16 +221,16 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     return read.catch(this.log.ignoreFailureOf('Reading a revision'));
   }
 
-  waitForIndexes(signal: AbortSignal): Promise<void> {
+  waitForFirstQuery(signal: AbortSignal): Promise<void> {
     return this.#indexPause.waitForFirstQuery(signal);
   }
 
-  pauseForIndexes(signal: AbortSignal): void {
+  restartIndexPause(signal: AbortSignal): void {
     this.#indexPause.restart(signal);
   }
 
   createWrite({ options }: TransferSettings): WriteFunction {
-    return createLocalWrite(this.pouch, this.#indexPause, this.#slicer, (docs) =>
+    return createLocalWrite(this.pouch, this.#indexPause, this.#enqueueSlice, (docs) =>
       this.callWrite(prepareBulkDocs(this, docs, options)),
     );
   }

@@ -1,9 +1,10 @@
-// Compares revisions with a local database, in calls that are no larger than PouchDB's own.
+// Compares revisions with a local database, in calls that are no larger than PouchDB's own. Only
+// LevelDB gets a whole batch.
 //
 // In IndexedDB, PouchDB's `revsDiff` opens a transaction for each document, and all of them in one
 // task. For a thousand documents, that blocks a page for a quarter of a second. `allDocs({ keys })`
 // needs only one transaction, and settles the documents that are new or unchanged.
-import pLimit from 'p-limit';
+import pLimit, { type LimitFunction } from 'p-limit';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { yieldToEventLoop } from '../../platform/environment.js';
 import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
@@ -12,7 +13,6 @@ import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
 import { createDictionary } from '../../protocol/revisions.js';
 import type { RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
 import { awaitLater, fromCallback, throwIfAborted } from '../../util/async.js';
-import type { CallSlicer } from './local-calls.js';
 
 /** Fewer documents are mostly edits, for which a lookup would only be one more transaction. */
 const MIN_LOOKUP_DOCS = 10;
@@ -23,14 +23,15 @@ type Call = <T>(operation: () => Promise<T>) => Promise<T>;
 export class LocalDiff {
   readonly #pouch: PouchInstance;
   readonly #call: Call;
-  readonly #slicer: CallSlicer | undefined;
+  readonly #enqueueSlice: LimitFunction | undefined;
   /** The diff of a batch ends before the next one starts, because its download waits for it. */
   readonly #enqueueDiff = pLimit(1);
 
-  constructor(pouch: PouchInstance, call: Call, slicer: CallSlicer | undefined) {
+  /** @param enqueueSlice - From `createSliceQueue`. */
+  constructor(pouch: PouchInstance, call: Call, enqueueSlice: LimitFunction | undefined) {
     this.#pouch = pouch;
     this.#call = call;
-    this.#slicer = slicer;
+    this.#enqueueSlice = enqueueSlice;
   }
 
   /**
@@ -39,20 +40,21 @@ export class LocalDiff {
    * @throws if the database fails, or the signal aborts.
    */
   compare(request: RevsDiffRequest, signal?: AbortSignal): Promise<RevsDiff> {
-    const slicer = this.#slicer;
-    if (slicer) return this.#enqueueDiff(() => this.#compareInTurn(request, slicer, signal));
+    const enqueueSlice = this.#enqueueSlice;
+    if (enqueueSlice)
+      return this.#enqueueDiff(() => this.#compareInTurn(request, enqueueSlice, signal));
     if (!usesIndexedDb(this.#pouch)) return this.#revsDiff(request, signal);
     return this.#enqueueDiff(() => this.#compareInIndexedDb(request, signal));
   }
 
   async #compareInTurn(
     request: RevsDiffRequest,
-    slicer: CallSlicer,
+    enqueueSlice: LimitFunction,
     signal?: AbortSignal,
   ): Promise<RevsDiff> {
     const diffs: RevsDiff[] = [];
     for (const slice of slicesOf(request))
-      diffs.push(await slicer.run(() => this.#revsDiff(slice, signal)));
+      diffs.push(await enqueueSlice(() => this.#revsDiff(slice, signal)));
     return joinDiffs(diffs);
   }
 

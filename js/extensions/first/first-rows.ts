@@ -21,17 +21,17 @@ import { isArrayOf } from '../../util/guards.js';
 /** The `limit` if the option sets none. Further matches arrive with the other documents. */
 const MAX_ROWS = 1_000_000;
 
-/** Returns `undefined` if the option cannot be applied to this replication. */
+/** Returns no rows if the option cannot be applied to this replication. */
 export async function listFirstChanges(
   source: Server,
   first: First,
   settings: TransferSettings,
-): Promise<Change[] | undefined> {
+): Promise<Change[]> {
   const { limit, doc_ids, selector } = first;
   const { isFiltered } = buildChangesRequest(toChangesOptions(settings.options));
   // A server applies only one filter, and documents that the replication excludes must not arrive.
   const hasTwoFilters = isFiltered && Boolean(doc_ids || selector);
-  if (hasTwoFilters || source.hasCustomFeed) return undefined;
+  if (hasTwoFilters || source.hasCustomFeed) return [];
 
   const read = (filter: ChangesOptions, rowLimit?: number) =>
     readChanges(source, settings, filter, rowLimit);

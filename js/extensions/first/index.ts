@@ -36,7 +36,7 @@ async function transferFirst(
     server.prepareReads();
     const changes = await listing;
     if (signal.aborted) return;
-    const stored = await transfer(changes ?? []);
+    const stored = await transfer(changes);
     if (stored && !signal.aborted) emitFirst(attempt, stored);
   } catch (error) {
     if (signal.aborted) return;

@@ -30,7 +30,7 @@ const COSTS = {
   },
   'a first push of 80 notes': { password: [5, 6, 5], token: [4, 5, 5] },
   'a first push of 1,000 notes': { password: [6, 7, 7], token: [5, 6, 7] },
-  // The README and docs/troubleshooting.md compare these two.
+  // The README, docs/troubleshooting.md and docs/existing-app.md compare these two.
   'a first push of 2,000 notes': { password: [7, 8, 8], token: [6, 7, 8] },
   'a first push of 2,000 notes in batches of 25': { password: [84, 86, 186], token: [84, 86, 186] },
   'reopening without news': { password: [0, 3, 5], token: [0, 2, 5] },

@@ -174,7 +174,7 @@ export class ChangeBuffer {
     return { changes, lastSeq: lastChange.seq, pending, isEnd: false };
   }
 
-  /** Dividing a feed that fits into one response would cost a round trip. */
+  /** The size of the next batch. Dividing a feed that fits into one response would cost a round trip. */
   get #nextPageRows(): number {
     const { startsSmall, hurriesFirstRows } = this.#options;
     const isFirstOfBacklog = this.#changes.length === this.distinctCount && this.#pendingOnServer;
