@@ -2,11 +2,15 @@
 // They are still obeyed, because they may protect a server.
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import { FIRST_PAGE_ROWS } from '../../databases/common/changes-reader.js';
+import { serverOf } from '../../databases/open.js';
 import { requestedBatchSize } from '../../pipeline/batch-limits.js';
+import { type ReplicateOptions } from '../../pouchdb-internals/members.js';
 import type { CallDirection, Extension } from '../../replication/extension.js';
 
 /** Fewer batches cost too few round trips to mention. */
 const MIN_BACKLOG_BATCHES = 3;
+
+const OPTION_NAMES = ['batch_size', 'batches_limit'] as const;
 
 const warnedDirections = new WeakSet<CallDirection>();
 
@@ -14,9 +18,11 @@ export const advice: Extension = {
   attach({ context, direction }) {
     const { source, target, options, log } = context;
     const batchSize = requestedBatchSize(options) ?? Infinity;
-    if (batchSize >= FIRST_PAGE_ROWS || !(source.isRemote || target.isRemote)) return undefined;
+    // The plain route can be faster with a large `batch_size` than without one.
+    const isPlanned = Boolean(serverOf(source) ?? serverOf(target));
+    const isSmall = isPlanned ? batchSize < FIRST_PAGE_ROWS : batchSize <= BUILTIN_BATCH_SIZE;
+    if (!isSmall || !(source.isRemote || target.isRemote)) return undefined;
 
-    const name = options.batch_size === undefined ? 'batches_limit' : 'batch_size';
     const minChangeCount = Math.max(MIN_BACKLOG_BATCHES * batchSize, BUILTIN_BATCH_SIZE);
     let changeCount = 0;
     return {
@@ -25,10 +31,16 @@ export const advice: Extension = {
         changeCount = page.changes.length === batchSize ? changeCount + batchSize : 0;
         if (changeCount < minChangeCount || warnedDirections.has(direction)) return;
         warnedDirections.add(direction);
-        log.warn(
-          `\`${name}: ${options[name]}\` has limited a backlog. Without that option, it takes fewer round trips`,
-        );
+        log.warn(describeLimit(options));
       },
     };
   },
 };
+
+/** Names both options if both are set, because `batches_limit` alone can mean smaller batches. */
+function describeLimit(options: ReplicateOptions): string {
+  const names = OPTION_NAMES.filter((name) => options[name] !== undefined);
+  const settings = names.map((name) => `\`${name}: ${options[name]}\``).join(' with ');
+  const subject = names.length > 1 ? 'these options' : 'that option';
+  return `${settings} has limited a backlog. Without ${subject}, it takes fewer round trips`;
+}

@@ -145,6 +145,7 @@ test('rejects a logger without `debug` and `warn`', async (t) => {
 for (const [options, docCount, name] of /** @type {const} */ ([
   [{ batch_size: 25 }, 400, 'batch_size: 25'],
   [{ batches_limit: 2 }, 400, 'batches_limit: 2'],
+  [{ batch_size: 25, batches_limit: 2 }, 400, 'batch_size: 25` with `batches_limit: 2'],
   [{ batch_size: 25 }, 60, undefined],
   [{ batch_size: 1_000 }, 3_000, undefined],
   [{}, 400, undefined],
@@ -166,3 +167,15 @@ for (const [options, docCount, name] of /** @type {const} */ ([
     );
   });
 }
+
+test('only the engine warns about a batch_size between 100 and 1,000', async (t) => {
+  const { url } = await setupServer(t, { docs: 1_500 });
+  const warns = async (PouchDB) => {
+    const logger = new RecordingLogger();
+    await createLocalDb(t, PouchDB).replicate.from(url, { batch_size: 500, fastSync: { logger } });
+    return logger.text.includes('has limited a backlog');
+  };
+
+  assert.equal(await warns(withWasm), true);
+  assert.equal(await warns(withoutWasm), false);
+});
