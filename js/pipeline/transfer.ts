@@ -20,13 +20,18 @@ import type { TransferContext } from './context.js';
 import type { Stages } from './stages.js';
 import type { WriteCallbacks } from './writer.js';
 
+/** More documents ahead of the feed take so long that a list should show some of them earlier. */
+const MAX_UNPAUSED_CHANGES = 300;
+
 /** These only apply to a local source. */
 export interface FetchOptions extends Pick<RefreshOptions, 'startSeq' | 'onReplaced'> {
   /** May take documents out of a result before their attachments are read. */
   beforeAttachments?: Refresh;
 }
 
-export type TransferWriteOptions = Partial<Pick<WriteRequest, 'deletionIds' | 'isLowPriority'>> &
+export type TransferWriteOptions = Partial<
+  Pick<WriteRequest, 'deletionIds' | 'isLowPriority' | 'skipsIndexPause'>
+> &
   Pick<WriteCallbacks, 'onConfirmed' | 'onFailed'>;
 
 /** Holds connections and WebAssembly memory until its signal aborts. */
@@ -137,9 +142,10 @@ export async function transferAhead(
     const defersFiles = context.pluginOptions.filesLast;
     const transfer = new Transfer(context, stages, { defersFiles, signal });
     const job = transfer.fetch(changes, diff.missing);
+    const skipsIndexPause = changes.length <= MAX_UNPAUSED_CHANGES;
     await forEachPart(job, { waitsForAll: false }, async ({ docs }) => {
       if (docs.length === 0) return;
-      const result = await transfer.write(docs);
+      const result = await transfer.write(docs, { skipsIndexPause });
       // With `new_edits: false`, `bulkDocs` reports only failures.
       if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
     });

@@ -88,11 +88,14 @@ export class IndexPause {
     const views = await Promise.all(Object.values(this.#pouch._cachedViews ?? {}));
     const isBehind = ({ seq }: { seq: number }) => seq < updateSeq;
     if (!views.some(isBehind)) return;
+    let queriedCount = 0;
     while (!signal.aborted && performance.now() < deadline) {
       await sleep(POLL_INTERVAL_MS, signal);
       const queried = views.filter(({ name }) => queriedNames.has(name));
-      if (queried.length > 0) this.#remainingPauses = 0;
-      if (queried.some(isBehind)) deadline = performance.now() + QUERY_MS;
+      const hasNewQuery = queried.length > queriedCount;
+      queriedCount = queried.length;
+      if (hasNewQuery) this.#remainingPauses = 0;
+      if (hasNewQuery || queried.some(isBehind)) deadline = performance.now() + QUERY_MS;
     }
   }
 }

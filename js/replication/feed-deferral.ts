@@ -10,7 +10,7 @@ import type { Seq } from '../protocol/types.js';
 import { Notifier, whenSettled } from '../util/async.js';
 
 /** How often the database is checked for changes that the pull has not written. */
-const POLL_INTERVAL_MS = 500;
+const POLL_INTERVAL_MS = 200;
 
 /** An edit has to wait until the deferred changes are read, which takes a fraction of this time. */
 const MAX_DEFERRAL_MS = 10_000;
@@ -23,9 +23,6 @@ export class FeedDeferral {
   readonly #pullStats: StatsCollector;
   readonly #ended = new Notifier();
   #hasEnded = false;
-  #deadline: number | undefined;
-  /** The changes that the pull has not written, as of the latest check. */
-  #otherChangeCount: number | undefined;
   /** Resolves when the latest call of {@link defer} has settled. */
   #finished: Promise<void> | undefined;
 
@@ -35,43 +32,46 @@ export class FeedDeferral {
   }
 
   /**
-   * For a first push that has read all changes up to `since`. Waits while only the pull writes.
+   * For a first push that has read all changes up to `since`. Resolves when it should open its feed.
    *
-   * @param readChanges - Then reads the changes so far, in queries of a limited size.
-   * @returns False at once if the live feed should be opened instead.
+   * @param readChanges - Reads the changes so far, in queries of a limited size.
    * @throws if the database fails.
    */
-  async defer(since: Seq, readChanges: () => Promise<void>, signal: AbortSignal): Promise<boolean> {
+  async defer(since: Seq, readChanges: () => Promise<void>, signal: AbortSignal): Promise<void> {
     // The feed of a wrapper may take any time, or have changes that the sequence does not show.
-    if (this.#hasEnded || !this.#local.hasPlainFeed) return false;
-    this.#otherChangeCount ??= Math.max(0, seqNumber(since) - this.#pullStats.docsWritten);
-    this.#deadline ??= performance.now() + MAX_DEFERRAL_MS;
-    const reading = this.#waitForChangesToRead(this.#deadline, signal).then(readChanges);
+    if (this.#hasEnded || !this.#local.hasPlainFeed) return;
+    const read = () => this.#local.pauseWritesDuring(readChanges);
+    const reading = this.#readEditsUntilEnd(seqNumber(since), read, signal).then(read);
     this.#finished = whenSettled(reading);
     await reading;
-    return true;
   }
 
-  /** Call this when the pull has caught up or has a checkpoint, or when something else waits for the push. */
+  /** Call this if the pull has a checkpoint or has caught up, or something waits for the push. */
   end(): void {
     this.#hasEnded = true;
     this.#ended.notifyAll();
   }
 
-  /** Makes the pull wait for the last deferred read, which its writes would slow down. Never rejects. */
-  async yieldToPush(): Promise<void> {
-    if (this.#hasEnded) await this.#finished;
+  /** After {@link end}, resolves when the push has read the deferred changes. Never rejects. */
+  async waitForPush(): Promise<void> {
+    await this.#finished;
   }
 
-  async #waitForChangesToRead(deadline: number, signal: AbortSignal): Promise<void> {
+  async #readEditsUntilEnd(
+    since: number,
+    read: () => Promise<void>,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const deadline = performance.now() + MAX_DEFERRAL_MS;
+    let readEditCount = Math.max(0, since - this.#pullStats.docsWritten);
     while (!this.#hasEnded && !signal.aborted) {
       const changeCount = await this.#local.updateSeq();
-      const previousCount = this.#otherChangeCount;
-      this.#otherChangeCount = changeCount - this.#pullStats.docsWritten;
+      // This is too high while a write of the pull is being reported, so it may also go down.
+      const editCount = changeCount - this.#pullStats.docsWritten;
       if (changeCount >= MAX_DEFERRED_CHANGES || performance.now() >= deadline) this.end();
-      // The count is off while a write of the pull is being reported, so it may also go down.
-      if (this.#hasEnded || this.#otherChangeCount !== previousCount) return;
-      await this.#ended.wait(signal, POLL_INTERVAL_MS);
+      else if (editCount !== readEditCount) await read();
+      readEditCount = editCount;
+      if (!this.#hasEnded) await this.#ended.wait(signal, POLL_INTERVAL_MS);
     }
   }
 }

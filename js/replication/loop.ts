@@ -277,7 +277,7 @@ export class Loop {
 
   /** Never rejects. An upload may take long, so its parts are reported and added to `reportedDocs`. */
   async #writeDocs(batch: Batch, docs: Doc[], reportedDocs: Set<Doc>): Promise<WriteResult> {
-    const { isPush, feedDeferral } = this.#direction;
+    const { isPush } = this.#direction;
     const { signal } = this.#attempt;
     const onConfirmed = (confirmedDocs: Doc[]) => {
       for (const doc of confirmedDocs) reportedDocs.add(doc);
@@ -287,7 +287,6 @@ export class Loop {
     const onFailed = (error: unknown) => {
       if (!signal.aborted) this.#events.reportDocumentFailure(error);
     };
-    if (!isPush) await feedDeferral?.yieldToPush();
     const startedAt = performance.now();
     const result = await batch
       .write(docs, isPush ? { onConfirmed, onFailed } : {})
@@ -355,7 +354,7 @@ export class Loop {
   async #waitForPush(): Promise<void> {
     const { feedDeferral, pushPosition } = this.#direction;
     feedDeferral?.end();
-    await feedDeferral?.yieldToPush();
+    await feedDeferral?.waitForPush();
     if (!pushPosition || this.#context.stats.docsWritten === 0) return;
     await pushPosition.waitUntilCurrent(this.#attempt.signal);
     this.#pushCheckpoint = pushPosition.flushEchoes();

@@ -49,7 +49,7 @@ export interface FeedControls {
   maxTailReads?: number;
   /** Decides when the live feed of a new device opens. Only for the push of a `sync`. */
   deferral?: {
-    defer(since: Seq, readChanges: () => Promise<void>, signal: AbortSignal): Promise<boolean>;
+    defer(since: Seq, readChanges: () => Promise<void>, signal: AbortSignal): Promise<void>;
   };
 }
 

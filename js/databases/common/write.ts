@@ -41,6 +41,8 @@ export interface WriteRequest {
   wrapUpload?: (send: SendUpload) => SendUpload;
   /** Start no request while other documents are being uploaded. */
   isLowPriority?: boolean;
+  /** The app's list needs further documents, so do not pause for its index yet. */
+  skipsIndexPause?: boolean;
   /** Downloads the attachment data that the target has lost, and returns whether there was any. */
   restoreAttachments?: (docs: Doc[]) => Promise<boolean>;
   /** Reads a revision from the source, with stubs. Returns `undefined` if its content is unknown. */

@@ -20,16 +20,23 @@ import type { WriteFunction } from '../common/write.js';
  */
 const MAIN_THREAD_LIMITS = { firstCount: 100, minCount: 25, maxCount: 250, targetMs: 150 };
 
+export interface LocalWriteParts {
+  indexPause: IndexPause;
+  /** Resolves when no read has to go before the next write. */
+  waitForReads: () => Promise<void>;
+  /** From {@link createSliceQueue}. */
+  enqueueSlice: LimitFunction | undefined;
+  bulkDocs: (docs: Doc[]) => Promise<BulkDocsResult[]>;
+}
+
 export function createLocalWrite(
   pouch: PouchInstance,
-  indexPause: IndexPause,
-  enqueueSlice: LimitFunction | undefined,
-  bulkDocs: (docs: Doc[]) => Promise<BulkDocsResult[]>,
+  { indexPause, waitForReads, enqueueSlice, bulkDocs }: LocalWriteParts,
 ): WriteFunction {
   const maxDocsPerCall = enqueueSlice ? BUILTIN_BATCH_SIZE : Infinity;
   // In Node and in workers, one large write is faster than many small ones.
   let docsPerCall = isMainThread ? MAIN_THREAD_LIMITS.firstCount : maxDocsPerCall;
-  return async (tally, { signal, restoreAttachments }) => {
+  return async (tally, { signal, restoreAttachments, skipsIndexPause }) => {
     const writeGroup = (docs: Doc[]) =>
       bulkDocs(docs).catch(async (error: unknown) => {
         // 412 is `missing_stub`: a stored leaf whose data is lost would become the winner.
@@ -44,7 +51,7 @@ export function createLocalWrite(
       for (const group of splitIntoSafeWrites(pouch, slice)) results.push(await writeGroup(group));
       const docs = slice.flat();
       tally.recordResponse(docs, results.flat());
-      indexPause.recordWrite(docs, signal);
+      if (!skipsIndexPause) indexPause.recordWrite(docs, signal);
       if (isMainThread && slice.length >= docsPerCall) {
         const count = fittingCount(slice.length, performance.now() - startedAt);
         docsPerCall = Math.min(count, maxDocsPerCall);
@@ -52,6 +59,7 @@ export function createLocalWrite(
     };
     const run = async (slice: WholeDocument[]) => {
       await indexPause.wait();
+      await waitForReads();
       await (enqueueSlice?.(() => writeSlice(slice)) ?? writeSlice(slice));
     };
     const onFailure = (leaves: WholeDocument, error: unknown) => tally.recordFailure(leaves, error);

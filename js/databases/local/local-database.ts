@@ -33,7 +33,7 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../../protocol/types.js';
-import { fromCallback } from '../../util/async.js';
+import { fromCallback, whenSettled } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
 import { withLock } from '../../util/web-locks.js';
 import { BaseDatabase } from '../common/base-database.js';
@@ -77,6 +77,7 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     (operation) => this.call(operation),
     this.#enqueueSlice,
   );
+  #priorityReads = Promise.resolve();
 
   constructor(pouch: PouchInstance, log: Log) {
     super(pouch, log);
@@ -229,10 +230,20 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     this.#indexPause.restart(signal);
   }
 
+  /** Keeps the replication from writing documents, which would slow down the reads of `task`. */
+  pauseWritesDuring(task: () => Promise<void>): Promise<void> {
+    const running = task();
+    this.#priorityReads = whenSettled(running);
+    return running;
+  }
+
   createWrite({ options }: TransferSettings): WriteFunction {
-    return createLocalWrite(this.pouch, this.#indexPause, this.#enqueueSlice, (docs) =>
-      this.callWrite(prepareBulkDocs(this, docs, options)),
-    );
+    return createLocalWrite(this.pouch, {
+      indexPause: this.#indexPause,
+      waitForReads: () => this.#priorityReads,
+      enqueueSlice: this.#enqueueSlice,
+      bulkDocs: (docs) => this.callWrite(prepareBulkDocs(this, docs, options)),
+    });
   }
 
   getCheckpoint(id: string): Promise<Doc> {

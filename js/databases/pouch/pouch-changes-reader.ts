@@ -166,7 +166,7 @@ export class PouchChangesReader implements ChangesReader {
 
   async #waitForChanges(): Promise<FeedPage> {
     const { beforeLivePage, signal } = this.#options;
-    if (this.#phase === 'caughtUp') await this.#deferOrListen();
+    if (this.#phase === 'caughtUp') void this.#deferAndListen();
     while (true) {
       if (this.#liveChanges.length > 0) await beforeLivePage?.();
       await this.#waitForRestOfWrite();
@@ -182,14 +182,17 @@ export class PouchChangesReader implements ChangesReader {
     }
   }
 
-  /** Returns once there are deferred changes to take, or the live feed is open. */
-  async #deferOrListen(): Promise<void> {
+  /** Never rejects. A failure is thrown by `next`, after the changes that were read. */
+  async #deferAndListen(): Promise<void> {
     const { deferral, signal } = this.#options;
-    const readChanges = () => this.#readDeferredChanges();
-    while (this.#liveChanges.length === 0) {
-      const wasDeferred = await deferral?.defer(this.#since, readChanges, signal);
+    this.#phase = 'listening';
+    try {
+      await deferral?.defer(this.#since, () => this.#readDeferredChanges(), signal);
       throwIfAborted(signal);
-      if (!wasDeferred) return this.#listen();
+      this.#listen();
+    } catch (error) {
+      this.#failure = { error };
+      this.#updated.notifyAll();
     }
   }
 
@@ -209,13 +212,14 @@ export class PouchChangesReader implements ChangesReader {
   async #readDeferredChanges(): Promise<void> {
     const { source, signal } = this.#options;
     throwIfAborted(signal);
-    const { update_seq: currentSeq } = await source.info();
-    const { changes, lastSeq } = await this.#pageQuery.read(this.#since, seqNumber(currentSeq));
+    const rowCount = (await source.updateSeq()) - seqNumber(this.#since);
+    const { changes, lastSeq } = await this.#pageQuery.read(this.#since, rowCount);
     for (const change of changes)
       this.#liveChanges.push({ change, pending: null, lastSeq: change.seq });
     if (lastSeq !== this.#since)
       this.#liveChanges.push({ change: undefined, pending: null, lastSeq });
     this.#since = lastSeq;
+    this.#updated.notifyAll();
   }
 
   #listen(): void {
@@ -236,7 +240,6 @@ export class PouchChangesReader implements ChangesReader {
     };
     const feed = source.pouch.changes(query);
     if (!feed.on) throw new TypeError('db.changes() did not return an event emitter');
-    this.#phase = 'listening';
     this.#currentFeed = feed;
     feed.on('change', (row, pending, lastSeq) => {
       this.#since = row.seq ?? lastSeq ?? this.#since;

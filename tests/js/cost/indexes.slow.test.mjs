@@ -80,6 +80,25 @@ for (const limit of [200, 450]) {
   });
 }
 
+test('the `first` event does not wait for a query that the app makes in it', async (t) => {
+  const { url } = await setupServer(t, { docs: 2_000, roundTripMs: 50 });
+  const timeFirstEvent = async (db) => {
+    const startedAt = performance.now();
+    const pull = db.replicate.from(url, { fastSync: { first: { limit: 200 } } });
+    await nextEvent(pull, 'first');
+    const elapsedMs = performance.now() - startedAt;
+    await pull;
+    return elapsedMs;
+  };
+  const withSettings = createLocalDb(t, withWasm);
+  await withSettings.put({ _id: 'settings' });
+
+  const withoutIndexMs = await timeFirstEvent(withSettings);
+  const withIndexMs = await timeFirstEvent(await createIndexedDb(t, withWasm));
+
+  assert.ok(withIndexMs < withoutIndexMs + 50, `${withIndexMs} ms and ${withoutIndexMs} ms`);
+});
+
 test('a pull waits for a second index that is queried after the first', async (t) => {
   const { url } = await setupServer(t, { docs: DOC_COUNT });
   const db = await createIndexedDb(t, withWasm);

@@ -39,3 +39,20 @@ test('local changes are uploaded during the pull, without a live feed', TEST_OPT
   await waitForPull();
   await waitFor(t, () => countLiveFeeds() === 1);
 });
+
+test('the pull writes nothing while the push reads past its documents', TEST_OPTIONS, async (t) => {
+  const { database, db, sync } = await startSlowSync(t);
+  const { _changes } = db;
+  const writtenCounts = [];
+  const changes = t.mock.method(db, '_changes', (options) => {
+    writtenCounts.push(sync.fastSync.stats.pull.docsWritten);
+    setTimeout(() => _changes.call(db, options), 1_500);
+  });
+
+  await db.put({ _id: 'edit' });
+  await waitFor(t, () => database.docs.has('edit'));
+  changes.mock.restore();
+
+  assert.ok(writtenCounts.length > 1, 'the push should need several queries');
+  assert.equal(new Set(writtenCounts).size, 1);
+});

@@ -436,6 +436,16 @@ const editAfterInterruption = episode(
   ],
 );
 
+/** The user writes on a new device, whose first pull is still running. */
+const editsDuringFirstPull = episode(
+  { afterMs: fc.constantFrom(1500, 4000), hasPhoto: fc.boolean() },
+  ({ afterMs, hasPhoto }) => [
+    { type: 'import', writer: 'server', count: 1200, textBytes: 1000 },
+    ...(hasPhoto ? [{ ...photoOfLetter, afterMs }] : []),
+    { type: 'autosave', writer: 0, id: 'letter', count: 8, intervalMs: 700, afterMs },
+  ],
+);
+
 /** The app keeps creating documents, and deletes each a moment later. */
 const shortLivedDocuments = fc.constant(
   [0, 1, 2, 3, 4].flatMap((index) => {
@@ -469,7 +479,20 @@ const OBSERVED_SYNC = { ...LIVE_SYNC, observesStatus: true, isLiveWithoutRetry: 
 
 /** Like {@link combination}. It is drawn last, so that adding to it leaves most seeds as they are. */
 const laterCombination = weighted(
-  [178, fc.constant(undefined)],
+  [174, fc.constant(undefined)],
+  [
+    4,
+    combine(
+      {
+        call: DEFAULT_SYNC,
+        deployment: { bytesPerMs: 200 },
+        past: { sync: undefined },
+        backlogs: [],
+      },
+      editsDuringFirstPull,
+      -1,
+    ),
+  ],
   // After an earlier restore, the first `_bulk_get` would be a lookup of the push.
   [
     4,
