@@ -168,6 +168,15 @@ export class FailureClock {
     if (failure) this.#abortedSince.set(work.kind, failure.since);
   }
 
+  /**
+   * Call this if other work takes over from a failed request, so that it continues the quiet time.
+   *
+   * @param sentAt - When that request was sent. It may have been repeated on a new connection.
+   */
+  recordReplacedFailure(kind: WorkKind, sentAt: number): void {
+    if (!this.#abortedSince.has(kind)) this.#abortedSince.set(kind, sentAt);
+  }
+
   /** Tells the watchers at once. That holds until work of this kind succeeds. */
   report(kind: WorkKind, error: unknown): void {
     for (const [watcher, kinds] of this.#watchersOf(kind)) {

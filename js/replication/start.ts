@@ -330,6 +330,7 @@ export class Startup {
   async #logInWithFeed(source: Server, start: Guess): Promise<void> {
     const { signal } = this.#attempt;
     const login = new FeedLogin(signal);
+    const sentAt = performance.now();
     const running = this.#startPipeline(start, login);
     // If the feed is stuck, the push should get the next turn in the lockout guard, after the timeout.
     const letPushStart = () => this.#direction.group.letOtherDirectionStart();
@@ -344,6 +345,7 @@ export class Startup {
     running.controller.abort();
     // With any other error, a gateway may only have rejected the parameters.
     if (hasStatus(failure.error, 401) || isLockout(failure.error)) throw failure.error;
+    source.liveness.clock.recordReplacedFailure('feed', sentAt);
     await (hasStatus(failure.error, 404)
       ? source.infoCache.createIfAllowed()
       : source.ensureExists());

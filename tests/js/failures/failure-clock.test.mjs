@@ -222,6 +222,20 @@ test('counts the five seconds from a failure of `GET /`', TIMEOUT, async (t) => 
   pull.cancel();
 });
 
+test('counts the five seconds from a failure of the feed that logs in', TIMEOUT, async (t) => {
+  const { couch, url } = await setupServer(t, { docs: 5, roundTripMs: 600 });
+  const action = faults.resetBeforeHandling();
+  const fault = couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action });
+  const pull = createLocalDb(t, withWasm).replicate.from(url.replace('//', '//anna:secret@'), LIVE);
+  t.after(() => pull.cancel());
+  const pauses = collectEvents(pull, 'paused');
+
+  await waitFor(t, () => fault.hits > 0);
+  await sleep(MAX_DELAY_MS);
+
+  assert.ok(pauses.some(Boolean));
+});
+
 test('says nothing of a failure that a quick retry ends', TIMEOUT, async (t) => {
   const { couch, db, url } = await setupSynced(t, withWasm);
   for (const path of [/_changes/, /_bulk_docs/, /_bulk_get/])
