@@ -1,5 +1,5 @@
-// Skips the request for a diff in two cases: the target was empty a moment ago, or the local feed
-// ends with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
+// Skips a diff in two cases: the target was empty or nearly so a moment ago, or the local feed ends
+// with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
 //
 // The comparison of pulled revisions is only postponed. See replication/known-revisions/.
 import { totalStubBytes } from '../databases/common/attachments.js';
@@ -29,6 +29,8 @@ export interface PullHints {
 export interface DiffHints {
   /** Nothing was ever written to the target. */
   isTargetEmpty?: boolean;
+  /** The documents of a target that only has a few. Any others will come from this attempt. */
+  targetIds?: ReadonlySet<string> | undefined;
   /** This replication has run before, between the same two databases. */
   hasRunBefore?: boolean;
   /** An earlier attempt has failed, so every change is compared until the end of the feed. */
@@ -76,7 +78,7 @@ export class DiffShortcuts {
 
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
     const { target, stats } = this.#context;
-    const { isTargetEmpty, hasRunBefore, isRetry, writtenAhead } = this.#hints;
+    const { isTargetEmpty, targetIds, hasRunBefore, isRetry, writtenAhead } = this.#hints;
     const alreadyWritten = await writtenAhead;
     const mayBeSent =
       this.#comparesUpToSeq > 0 &&
@@ -89,6 +91,11 @@ export class DiffShortcuts {
       }
       return { missing, failed: [] };
     }
+    if (targetIds && canSkipDiff && changes.length > MAX_SMALL_BATCH_CHANGES) {
+      const mayExist = (id: string) =>
+        targetIds.has(id) || Boolean(alreadyWritten?.hasDocument(id));
+      return this.#diffOnly(changes, mayExist, signal);
+    }
     const mayGuess = hasRunBefore && !isRetry && canSkipDiff;
     if (mayGuess && (await this.#areNewEdits(changes))) {
       // The feed of the `indexeddb` adapter may repeat these rows before their upload is recorded.
@@ -99,6 +106,19 @@ export class DiffShortcuts {
     const result = await this.#diff(changes, signal);
     stats.recordWait('diff', startedAt);
     return result;
+  }
+
+  /** Compares some documents, and takes the others for missing. */
+  async #diffOnly(
+    changes: Change[],
+    mayExist: (id: string) => boolean,
+    signal: AbortSignal,
+  ): Promise<DiffResult> {
+    const compared = changes.filter(({ id }) => mayExist(id));
+    const result = await this.#diff(compared, signal);
+    const missing = allMissing(changes);
+    for (const leaf of leavesOfAll(compared)) if (!result.missing.has(leaf)) missing.delete(leaf);
+    return { ...result, missing };
   }
 
   async #isStillEmpty(changes: Change[]): Promise<boolean> {

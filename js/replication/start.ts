@@ -13,6 +13,7 @@ import type { Server } from '../databases/couch/server/server.js';
 import { type CachedServer, loadCachedServer } from '../databases/local/known-servers.js';
 import type { LocalDatabase } from '../databases/local/local-database.js';
 import { serverOf } from '../databases/open.js';
+import { queryChanges } from '../databases/pouch/pouch-source.js';
 import type { TransferContext } from '../pipeline/context.js';
 import type { StartWait } from '../pipeline/hooks.js';
 import { Pipeline } from '../pipeline/pipeline.js';
@@ -59,6 +60,8 @@ export interface StartupOptions {
 interface PipelineStart {
   since: Seq;
   isTargetEmpty: boolean;
+  /** The few documents of a new device. */
+  targetIds?: ReadonlySet<string>;
   /** This replication has run before, between the same two databases. */
   hasRunBefore: boolean;
 }
@@ -210,10 +213,7 @@ export class Startup {
       ),
       isPull && local.isEmpty(),
     ]);
-    if (!server) {
-      const isFirstPull = isPull && (isTargetEmpty || (await looksNew(local)));
-      return isFirstPull ? { since: 0, isTargetEmpty, hasRunBefore: false } : undefined;
-    }
+    if (!server) return isPull ? this.#guessFirstPull(local, isTargetEmpty) : undefined;
 
     remote.identity.useCachedId(server.id);
     const localId = await local.id();
@@ -227,6 +227,14 @@ export class Startup {
       hasRunBefore: Boolean(checkpoint?.session_id),
       knownServer: { ...server, replicationId },
     };
+  }
+
+  async #guessFirstPull(local: LocalDatabase, isTargetEmpty: boolean): Promise<Guess | undefined> {
+    const start = { since: 0, isTargetEmpty, hasRunBefore: false };
+    if (isTargetEmpty) return start;
+    const onError = local.log.ignoreFailureOf('Listing the local documents');
+    const targetIds = await readIdsIfNew(local).catch(onError);
+    return targetIds && { ...start, targetIds };
   }
 
   /** Guesses that a replication to a server starts at 0 if one of its databases is empty. */
@@ -473,7 +481,7 @@ export class Startup {
   }
 
   #startPipeline(start: PipelineStart, login?: FeedLogin): RunningPipeline {
-    const { since, isTargetEmpty, hasRunBefore } = start;
+    const { since, isTargetEmpty, targetIds, hasRunBefore } = start;
     const { stages, isPush } = this.#direction;
     const context = this.#context;
     const { echoes } = this.#unconfirmed;
@@ -488,6 +496,7 @@ export class Startup {
       since,
       hints: {
         isTargetEmpty,
+        targetIds,
         hasRunBefore,
         isRetry: this.#attempt.isRetry,
         pulls: echoes,
@@ -541,10 +550,11 @@ export class Startup {
   }
 }
 
-/** Whether so little was ever written that PouchDB's replicator has probably not pulled either. */
-async function looksNew(local: LocalDatabase): Promise<boolean> {
-  const changeCount = await local.updateSeq().catch(local.log.ignoreFailureOf('Counting changes'));
-  return changeCount !== undefined && changeCount <= MAX_NEW_DEVICE_CHANGES;
+/** Returns `undefined` unless so little was written that PouchDB has probably not pulled either. */
+async function readIdsIfNew(local: LocalDatabase): Promise<Set<string> | undefined> {
+  if (local.hasCustomFeed || (await local.updateSeq()) > MAX_NEW_DEVICE_CHANGES) return undefined;
+  const { results } = await queryChanges(local, { since: 0, return_docs: true });
+  return new Set(results.map(({ id }) => id));
 }
 
 /** Returns `undefined` if there is no checkpoint, or if it cannot be read. */

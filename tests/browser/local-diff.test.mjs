@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { makeReplicatedDoc, makeRev, setupServer } from '../support/fixtures.mjs';
+import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../support/fixtures.mjs';
 import { assertSameDatabase } from '../support/snapshot.mjs';
 import { inEachBrowser } from './support/browsers.mjs';
 import { openTab } from './support/harness.mjs';
@@ -23,6 +23,11 @@ const CASES = {
   newLoser: { local: [[EDITED_ELSEWHERE]], server: [[EDITED_ELSEWHERE], [EDITED]] },
   knownLoser: { local: [[EDITED_ELSEWHERE], [EDITED]], server: [[EDITED]] },
 };
+
+/** With these, the device does not look new. */
+const OWN_DOCS = makeDocs(30, 1_000).map(({ _id }) => makeReplicatedDoc(_id, FIRST));
+
+const DEVICES = { new: docsOn('local'), used: [...docsOn('local'), ...OWN_DOCS] };
 
 /** The winner on the device is the server's only leaf. */
 const SETTLED_IDS = ['unchanged', 'deletedOnBoth'];
@@ -45,20 +50,21 @@ inEachBrowser((browser) => {
   for (const adapter of browser.adapters) {
     const label = `${browser.name}, ${adapter}`;
 
-    test(`${label}: a used device pulls what the built-in replicator does`, async (t) => {
-      const { url, tab } = await setup(t, browser);
-      const pull = (dbName) => tab.openAndReplicate(dbName, adapter, docsOn('local'), 'pull', url);
+    for (const [device, docs] of Object.entries(DEVICES))
+      test(`${label}: a ${device} device pulls what the built-in replicator does`, async (t) => {
+        const { url, tab } = await setup(t, browser);
+        const pull = (dbName) => tab.openAndReplicate(dbName, adapter, docs, 'pull', url);
 
-      const builtin = await pull('builtin');
-      const plugin = await pull('plugin');
+        const builtin = await pull('builtin');
+        const plugin = await pull('plugin');
 
-      assert.deepEqual(plugin.docs.sort(), builtin.docs.sort());
-      assertSameDatabase(await tab.snapshot('builtin'), await tab.snapshot('plugin'));
-    });
+        assert.deepEqual(plugin.docs.sort(), builtin.docs.sort());
+        assertSameDatabase(await tab.snapshot('builtin'), await tab.snapshot('plugin'));
+      });
 
     test(`${label}: only documents that may differ get a transaction of their own`, async (t) => {
       const { url, tab } = await setup(t, browser);
-      await tab.call('open', 'plugin', adapter, docsOn('local'));
+      await tab.call('open', 'plugin', adapter, DEVICES.used);
 
       const calls = await tab.call('pullAndRecordCalls', 'plugin', url, ['allDocs']);
 
@@ -69,7 +75,7 @@ inEachBrowser((browser) => {
 
     test(`${label}: the app's revsDiff gets every document, in PouchDB's batches`, async (t) => {
       const { url, tab } = await setup(t, browser);
-      await tab.call('open', 'plugin', adapter, docsOn('local'));
+      await tab.call('open', 'plugin', adapter, DEVICES.new);
 
       const calls = await tab.call('pullAndRecordCalls', 'plugin', url, ['revsDiff']);
 

@@ -4,7 +4,13 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { makeDocs, makeFileDoc, setupServer } from '../../support/fixtures.mjs';
+import {
+  makeDocs,
+  makeFileDoc,
+  makeReplicatedDoc,
+  makeRev,
+  setupServer,
+} from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import '../../support/virtual-time.mjs';
@@ -83,3 +89,17 @@ for (const [route, PouchDB] of Object.entries({ planned: withWasm, plain: withou
     });
   });
 }
+
+test('a new device only compares the documents that it had', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 300 });
+  const db = createLocalDb(t, withWasm);
+  const shared = makeReplicatedDoc('settings', [makeRev(1, 'a')]);
+  database.bulkDocs([shared], { new_edits: false });
+  await db.bulkDocs([shared], { new_edits: false });
+  const lookups = t.mock.method(db, '_getRevisionTree');
+
+  const result = await db.replicate.from(url);
+
+  assert.equal(result.docs_written, 300);
+  assert.ok(lookups.mock.callCount() < 50, `${lookups.mock.callCount()} lookups`);
+});
