@@ -18,7 +18,7 @@ import type { WriteFunction } from '../common/write.js';
  * task, and people notice a task that takes more than 50 ms. Smaller writes are slower, because
  * each one makes every live changes feed query the database.
  */
-const MAIN_THREAD_LIMITS = { firstCount: 100, minCount: 25, maxCount: 250, targetMs: 150 };
+const MAIN_THREAD_LIMITS = { firstCount: 100, minCount: 25, maxCount: 200, targetMs: 120 };
 
 export interface LocalWriteParts {
   indexPause: IndexPause;
