@@ -120,7 +120,7 @@ export class Startup {
   /** @throws if a database fails, or the signal aborts. */
   async run(): Promise<LoopParts> {
     const { group, stages, activeTask, isPush, feedDeferral } = this.#direction;
-    const { hooks, log } = this.#context;
+    const { hooks, log, stats } = this.#context;
     const { signal } = this.#attempt;
     await group.waitForTurn();
     const guessing = awaitLater(this.#prepareLocally());
@@ -148,7 +148,8 @@ export class Startup {
     await hooks.run((each) => each.afterStart?.({ ...start, checkpoints: checkpointer }));
     throwIfAborted(signal);
     this.#confirmedSince.resolve(since);
-    if (!isPush && since !== 0) feedDeferral?.end();
+    const continuesEarlierCall = since !== 0 && stats.docsWritten === 0;
+    if (!isPush && continuesEarlierCall) feedDeferral?.end();
     if (this.#feedGuard.needsEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
     this.#running =
       confirmed ?? this.#replacePipeline({ since, isTargetEmpty, hasRunBefore: sharesSession });
