@@ -150,6 +150,8 @@ test('an adapter on LevelDB gets whole batches', async (t) => {
 
 test('no further slice is compared after `cancel()`', async (t) => {
   const { url, db, calls } = await setup(t, withWasm, NOTES, 'third-party');
+  // A new device would only compare the documents that it has.
+  await db.bulkDocs(Array.from({ length: 25 }, (_, index) => ({ _id: `own-${index}` })));
   const replication = db.replicate.from(url);
   await waitWhile(() => calls.lookupCount === 0, 1);
 
