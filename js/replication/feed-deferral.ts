@@ -39,7 +39,7 @@ export class FeedDeferral {
    */
   async defer(since: Seq, readChanges: () => Promise<void>, signal: AbortSignal): Promise<void> {
     // The feed of a wrapper may take any time, or have changes that the sequence does not show.
-    if (this.#hasEnded || this.#local.hasCustomFeed) return;
+    if (this.#hasEnded || !this.#local.hasPlainFeed) return;
     const read = () => this.#local.pauseWritesDuring(readChanges);
     const reading = this.#readEditsUntilEnd(seqNumber(since), read, signal).then(read);
     this.#finished = whenSettled(reading);
@@ -65,13 +65,10 @@ export class FeedDeferral {
     const deadline = performance.now() + MAX_DEFERRAL_MS;
     let readEditCount = Math.max(0, since - this.#pullStats.docsWritten);
     while (!this.#hasEnded && !signal.aborted) {
-      // With the `indexeddb` adapter, the sequence does not show the edits of another tab.
-      const hidesOtherTab = (await this.#local.stableSeq(since)) === undefined;
       const changeCount = await this.#local.updateSeq();
       // This is too high while a write of the pull is being reported, so it may also go down.
       const editCount = changeCount - this.#pullStats.docsWritten;
-      const isAtLimit = changeCount >= MAX_DEFERRED_CHANGES || performance.now() >= deadline;
-      if (isAtLimit || hidesOtherTab) this.end();
+      if (changeCount >= MAX_DEFERRED_CHANGES || performance.now() >= deadline) this.end();
       else if (editCount !== readEditCount) await read();
       readEditCount = editCount;
       if (!this.#hasEnded) await this.#ended.wait(signal, POLL_INTERVAL_MS);

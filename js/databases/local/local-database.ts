@@ -97,6 +97,11 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     return this.pouch.adapter !== 'indexeddb';
   }
 
+  /** Whether the feed is PouchDB's own, and `update_seq` shows the writes of all tabs. */
+  get hasPlainFeed(): boolean {
+    return !this.hasCustomFeed && !this.hasPerTabSequences;
+  }
+
   /**
    * Calls the PouchDB instance. The call is not made if the database was deleted, it is rejected if
    * PouchDB loses it, and the database is reopened if the browser has closed it.

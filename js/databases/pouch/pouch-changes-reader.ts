@@ -212,12 +212,8 @@ export class PouchChangesReader implements ChangesReader {
   async #readDeferredChanges(): Promise<void> {
     const { source, signal } = this.#options;
     throwIfAborted(signal);
-    const feedSeq = seqNumber(this.#since);
-    const currentSeq = await source.updateSeq();
-    const { changes, lastSeq } = await this.#pageQuery.read(this.#since, currentSeq - feedSeq);
-    // Unless the feed was ahead of this tab's counter, it has now read all of this tab's writes.
-    if (this.#tabSeq !== undefined && feedSeq <= this.#tabSeq)
-      this.#tabSeq = Math.max(this.#tabSeq, currentSeq);
+    const rowCount = (await source.updateSeq()) - seqNumber(this.#since);
+    const { changes, lastSeq } = await this.#pageQuery.read(this.#since, rowCount);
     for (const change of changes)
       this.#liveChanges.push({ change, pending: null, lastSeq: change.seq });
     if (lastSeq !== this.#since)
