@@ -362,11 +362,12 @@ export class Loop {
 
   /**
    * Whether the next batch has to wait for the checkpoint of this one, as in PouchDB. Only the
-   * batches of a backlog may share one.
+   * batches of a backlog may share one, and so may the edits between the echoes of a backlog.
    */
   get #mustAwaitCheckpoint(): boolean {
     const { source, target, hasBuiltinLimits } = this.#context;
-    if (this.#hasReachedEnd || hasBuiltinLimits) return true;
+    const hasBacklog = !this.#hasReachedEnd || this.#unconfirmed.echoes?.hasBacklog;
+    if (!hasBacklog || hasBuiltinLimits) return true;
     if (source.needsEveryCheckpoint || target.needsEveryCheckpoint) return true;
     // Only a checkpoint tells a purged upload from one that a restore has lost.
     return this.#hasBatchWritten && isRemote(target) && target.mayHavePurges;

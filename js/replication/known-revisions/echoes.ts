@@ -80,6 +80,11 @@ export class Echoes implements PullHints {
     return this.#postponed.length === 0;
   }
 
+  /** Whether more revisions have yet to be looked up than PouchDB compares in one request. */
+  get hasBacklog(): boolean {
+    return this.#postponed.length > BUILTIN_BATCH_SIZE;
+  }
+
   /** Whether the latest echo was from the middle of a backlog. */
   get expectsMore(): boolean {
     return this.#expectsMore;

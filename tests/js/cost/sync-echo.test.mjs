@@ -157,6 +157,36 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   }
 }
 
+for (const isNewDevice of [true, false]) {
+  const device = isNewDevice ? 'a new device' : 'a used device';
+  test(`during the pull of ${device}, consecutive edits pass a slow lookup`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 3_000, roundTripMs: 50 });
+    const db = createLocalDb(t, withWasm);
+    if (!isNewDevice) {
+      await db.put({ _id: 'earlier' });
+      await db.replicate.to(url);
+    }
+    couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.delay(1_000) });
+    const lookupDelay = couch.faults.add({
+      when: ({ path, bodyJSON }) => /_revs_diff/.test(path) && Object.keys(bodyJSON).length > 100,
+      times: Infinity,
+      action: faults.delay(SLOW_LOOKUP_MS),
+    });
+    const sync = db.sync(url, { live: true, batch_size: 200, fastSync: { concurrency: 1 } });
+    t.after(() => sync.cancel());
+    await waitForEvent(sync.pull, 'change', (change) => change.docs_written > 100);
+    await db.put({ _id: 'first' });
+    await waitFor(t, () => lookupDelay.hits > 0);
+
+    for (const _id of ['second', 'third']) {
+      await db.put({ _id });
+      await sleep(SLOW_LOOKUP_MS / 8);
+
+      assert.ok(database.docs.has(_id), `the ${_id} edit should be uploaded`);
+    }
+  });
+}
+
 test("the push's checkpoint keeps up with a pull on a slow link", TEST_OPTIONS, async (t) => {
   const { couch, database } = await setupServer(t, { docs: 1 });
   const link = { roundTripMs: 150, bytesPerSecond: 200_000, upBytesPerSecond: 90_000 };
