@@ -17,6 +17,9 @@ const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
 const PHOTO_BYTES = 300_000;
 const PHOTOS = Array.from({ length: 16 }, (_, index) => makeFileDoc(`photo-${index}`, PHOTO_BYTES));
 
+/** A device with only a few documents would compare no others. */
+const OWN_DOCS = Array.from({ length: 25 }, (_, index) => ({ _id: `own-${index}` }));
+
 /** Half of this buffer holds five photos. */
 const maxBufferBytes = 11 * PHOTO_BYTES;
 
@@ -32,9 +35,8 @@ async function setup(t, PouchDB, leaves, adapter = 'memory') {
   await remote.bulkDocs(leaves, { new_edits: false });
   PouchDB.adapter('third-party', PouchDB.adapters.memory, false);
   const db = createLocalDb(t, PouchDB, { adapter });
-  // An empty database would need no diffs.
-  await db.bulkDocs(toLeaves({ _id: 'shared' }), { new_edits: false });
-  await remote.bulkDocs(toLeaves({ _id: 'shared' }), { new_edits: false });
+  await db.bulkDocs(OWN_DOCS);
+  await db.replicate.to(url, { fastSync: false, checkpoint: false });
 
   const calls = { writes: [], lookupCount: 0, pendingDocs: 0, peakPendingDocs: 0 };
   const occupy = async (docCount, delayMs) => {
@@ -120,7 +122,7 @@ test('with filesLast, a note passes photos that arrive faster than they are writ
   t.after(() => replication.cancel());
   await waitFor(t, () => calls.writes.length > 0);
   await remote.put({ _id: 'note' });
-  await waitFor(t, async () => (await db.info()).doc_count === photos.length + 2);
+  await waitFor(t, () => calls.writes.flat().length === photos.length + 1);
 
   assert.deepEqual(calls.writes[1], ['note']);
 });
@@ -150,8 +152,6 @@ test('an adapter on LevelDB gets whole batches', async (t) => {
 
 test('no further slice is compared after `cancel()`', async (t) => {
   const { url, db, calls } = await setup(t, withWasm, NOTES, 'third-party');
-  // A new device would only compare the documents that it has.
-  await db.bulkDocs(Array.from({ length: 25 }, (_, index) => ({ _id: `own-${index}` })));
   const replication = db.replicate.from(url);
   await waitWhile(() => calls.lookupCount === 0, 1);
 
