@@ -67,10 +67,10 @@ function formatLimits(results) {
     '- **A fast connection, if only the total time matters.** A browser then mostly waits for IndexedDB.',
     quote(
       results,
-      'visit-cable-5000 visit',
+      'list-cable indexeddb',
       ({ time }) =>
-        `On cable, a first visit with 5,000 notes and no index takes ${time('plugin')} with the plugin, ` +
-        `and ${time('tuned')} with \`batch_size: 1000\`.`,
+        `On cable, the \`indexeddb\` adapter stores 5,000 notes in ${time('plugin')} with the plugin, ` +
+        `and in ${time('tuned')} with \`batch_size: 1000\`.`,
     ),
     quote(
       results,
