@@ -1,4 +1,4 @@
-// Tests that the edits on a new device are uploaded while its first pull is stuck halfway.
+// Tests that the edits on a new device do not wait for its first pull.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -39,6 +39,17 @@ inEachBrowser((browser) => {
       await save('third-edit');
 
       await tab.call('cancel', 'plugin');
+    });
+
+    test(`${browser.name}, ${adapter}: a pull lets the push read an edit`, async (t) => {
+      const { url } = await setupServer(t, { docs: 5_000 });
+      const tab = await (await openSite(t, browser)).newTab();
+      await tab.call('open', 'plugin', adapter);
+
+      const writeCount = await tab.call('countWritesWhileEditIsRead', 'plugin', url);
+
+      // One write may have been about to start.
+      assert.ok(writeCount <= 1, `${writeCount} writes have started`);
     });
   }
 });

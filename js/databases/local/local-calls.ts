@@ -12,6 +12,7 @@ import type { BulkDocsResult, Doc, WholeDocument } from '../../protocol/types.js
 import { throwIfAborted } from '../../util/async.js';
 import { isolateFailures } from '../common/failure-run.js';
 import type { WriteFunction } from '../common/write.js';
+import type { WriteGate } from './write-gate.js';
 
 /**
  * The limits of a write on a page's main thread, in documents. About a third of its duration is one
@@ -22,8 +23,7 @@ const MAIN_THREAD_LIMITS = { firstCount: 100, minCount: 25, maxCount: 200, targe
 
 export interface LocalWriteParts {
   indexPause: IndexPause;
-  /** Resolves when no read has to go before the next write. */
-  waitForReads: () => Promise<void>;
+  writeGate: WriteGate;
   /** From {@link createSliceQueue}. */
   enqueueSlice: LimitFunction | undefined;
   bulkDocs: (docs: Doc[]) => Promise<BulkDocsResult[]>;
@@ -31,7 +31,7 @@ export interface LocalWriteParts {
 
 export function createLocalWrite(
   pouch: PouchInstance,
-  { indexPause, waitForReads, enqueueSlice, bulkDocs }: LocalWriteParts,
+  { indexPause, writeGate, enqueueSlice, bulkDocs }: LocalWriteParts,
 ): WriteFunction {
   const maxDocsPerCall = enqueueSlice ? BUILTIN_BATCH_SIZE : Infinity;
   // In Node and in workers, one large write is faster than many small ones.
@@ -59,8 +59,8 @@ export function createLocalWrite(
     };
     const run = async (slice: WholeDocument[]) => {
       await indexPause.wait();
-      await waitForReads();
-      await (enqueueSlice?.(() => writeSlice(slice)) ?? writeSlice(slice));
+      const write = () => writeSlice(slice);
+      await writeGate.run(() => enqueueSlice?.(write) ?? write(), signal);
     };
     const onFailure = (leaves: WholeDocument, error: unknown) => tally.recordFailure(leaves, error);
     const queue = tally.unsent;

@@ -33,7 +33,7 @@ import type {
   RevsDiffRequest,
   Seq,
 } from '../../protocol/types.js';
-import { fromCallback, whenSettled } from '../../util/async.js';
+import { fromCallback } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
 import { withLock } from '../../util/web-locks.js';
 import { BaseDatabase } from '../common/base-database.js';
@@ -55,6 +55,7 @@ import { CurrentLeaves, type TreeEntry } from './current-leaves.js';
 import { createLocalWrite, createSliceQueue } from './local-calls.js';
 import { LocalDiff } from './local-diff.js';
 import { PendingWrites } from './pending-writes.js';
+import { WriteGate } from './write-gate.js';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
 const MAX_IDLE_MS = 60_000;
@@ -68,6 +69,7 @@ const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
 export class LocalDatabase extends BaseDatabase implements Source, Target, PouchSource {
   readonly isRemote = false;
   readonly pendingWrites = new PendingWrites();
+  readonly writeGate = new WriteGate();
   readonly #indexPause = new IndexPause(this.pouch, () => this.updateSeq());
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
@@ -77,7 +79,6 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     (operation) => this.call(operation),
     this.#enqueueSlice,
   );
-  #priorityReads = Promise.resolve();
 
   constructor(pouch: PouchInstance, log: Log) {
     super(pouch, log);
@@ -115,7 +116,8 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     try {
       if (runningReopen(pouch)) await runningReopen(pouch);
       if (reopensItself || isKnownToBeDeleted(pouch)) await assertSameDatabase(pouch);
-      return await rejectIfLost(pouch, operation(), maxIdleMs);
+      const result = rejectIfLost(pouch, operation(), maxIdleMs);
+      return await (usesIndexedDb(pouch) ? this.writeGate.add(result) : result);
     } catch (error) {
       throw await this.recoverFrom(error);
     }
@@ -230,17 +232,10 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     this.#indexPause.restart(signal);
   }
 
-  /** Keeps the replication from writing documents, which would slow down the reads of `task`. */
-  pauseWritesDuring(task: () => Promise<void>): Promise<void> {
-    const running = task();
-    this.#priorityReads = whenSettled(running);
-    return running;
-  }
-
   createWrite({ options }: TransferSettings): WriteFunction {
     return createLocalWrite(this.pouch, {
       indexPause: this.#indexPause,
-      waitForReads: () => this.#priorityReads,
+      writeGate: this.writeGate,
       enqueueSlice: this.#enqueueSlice,
       bulkDocs: (docs) => this.callWrite(prepareBulkDocs(this, docs, options)),
     });
