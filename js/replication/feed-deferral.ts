@@ -40,7 +40,7 @@ export class FeedDeferral {
   async defer(since: Seq, readChanges: () => Promise<void>, signal: AbortSignal): Promise<void> {
     // The feed of a wrapper may take any time, or have changes that the sequence does not show.
     if (this.#hasEnded || !this.#local.hasPlainFeed) return;
-    const read = () => this.#local.writeGate.add(readChanges());
+    const read = () => this.#local.writeGate.pauseDuring(readChanges());
     const reading = this.#readEditsUntilEnd(seqNumber(since), read, signal).then(read);
     this.#finished = whenSettled(reading);
     await reading;

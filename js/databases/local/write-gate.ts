@@ -16,8 +16,15 @@ export class WriteGate {
   #pendingCount = 0;
   /** When the gap after the latest write ends, as a time of `performance.now()`. */
   #gapEndsAt = 0;
+  #pause = Promise.resolve();
 
-  /** Makes the next write wait for `task`, and returns it. */
+  /** Keeps writes from starting until `task` has settled, however long that takes, and returns it. */
+  pauseDuring(task: Promise<void>): Promise<void> {
+    this.#pause = whenSettled(task);
+    return task;
+  }
+
+  /** Makes the next write wait for `task`, at most until the gap ends, and returns it. */
   add<T>(task: Promise<T>): Promise<T> {
     this.#pendingCount += 1;
     void whenSettled(task).then(() => {
@@ -27,8 +34,9 @@ export class WriteGate {
     return task;
   }
 
-  /** Calls `write` when no task is pending, the gap has ended, or `signal` aborts. */
+  /** Calls `write` after any pause, when no task is pending, the gap has ended, or `signal` aborts. */
   async run(write: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    await this.#pause;
     while (this.#pendingCount > 0 && performance.now() < this.#gapEndsAt && !signal.aborted) {
       await this.#settled.wait(signal, this.#gapEndsAt - performance.now());
       // The caller of that task may start its next one.
