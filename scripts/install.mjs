@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { isOlderVersion } from './lib/versions.mjs';
 
-const MIN_NODE_VERSION = '20.11';
+const MIN_NODE_VERSION = '26';
 
 const ROOT_URL = new URL('..', import.meta.url);
 

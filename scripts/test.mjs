@@ -34,9 +34,12 @@ const BROWSER_CONCURRENCY = CONCURRENCY / 2;
 /** The same limit for the `js` suite. Tests in virtual time never wait, so each needs a core. */
 const JS_CONCURRENCY = Math.min(availableParallelism(), MAX_CONCURRENCY);
 
+/** The time limit of a test or hook: many times as long as it takes on a busy machine. */
+const DEFAULT_TEST_TIMEOUT_MS = 120_000;
+
 /**
  * The time limit of a test in the extended suites, which may install packages or run thousands of
- * cases. It is below the watchdog's limit. tests/support/time-limit.mjs has that of other tests.
+ * cases. It is below the watchdog's limit.
  */
 const EXTENDED_TEST_TIMEOUT_MS = 480_000;
 
@@ -227,8 +230,7 @@ async function runSuite(suite, signal) {
   try {
     const command = isTestFile(suite) ? nodeTest([suite]) : await SUITES[suite]();
     signal.throwIfAborted();
-    const env = { ...getTimeLimitEnv(suite), ...command.env };
-    const { hasPassed, output, report } = await runAndReport({ ...command, env }, signal);
+    const { hasPassed, output, report } = await runAndReport(withTimeLimit(command, suite), signal);
     writeFileIfChanged(join(LOG_DIR, `${basename(suite)}.log`), output);
     if (!hasPassed) return { status: 'FAILED', details: (report?.details ?? output).trim() };
     const seconds = Math.round(process.uptime() - startSeconds);
@@ -243,13 +245,23 @@ async function runSuite(suite, signal) {
 }
 
 /**
- * @param {string} suite A single file gets the longer limit, unless the `js` suite has it.
- * @returns {Record<string, string>}
+ * Gives each test and hook of a `node --test` command a time limit, unless it has its own.
+ *
+ * @param {Command} command
+ * @param {string} suite
+ * @returns {Command}
  */
-function getTimeLimitEnv(suite) {
+function withTimeLimit(command, suite) {
+  if (!command.args.includes('--test')) return command;
+  const timeoutMs = process.env.TEST_TIMEOUT_MS ?? getDefaultTimeoutMs(suite);
+  return { ...command, args: [`--test-timeout=${timeoutMs}`, ...command.args] };
+}
+
+/** @param {string} suite A single file gets the longer limit, unless the `js` suite has it. */
+function getDefaultTimeoutMs(suite) {
   const isJsFile = isQuick(suite) && JS_FILES.includes(relative(root, resolve(root, suite)));
-  if (DEFAULT_SUITES.includes(suite) || isJsFile) return {};
-  return { TEST_TIMEOUT_MS: process.env.TEST_TIMEOUT_MS ?? String(EXTENDED_TEST_TIMEOUT_MS) };
+  if (DEFAULT_SUITES.includes(suite) || isJsFile) return DEFAULT_TEST_TIMEOUT_MS;
+  return EXTENDED_TEST_TIMEOUT_MS;
 }
 
 /**

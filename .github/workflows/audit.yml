@@ -21,7 +21,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       # The script installs cargo-audit from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 90
     # The job runs as root in a Debian container, so that .ci/run can install the browsers.
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --shm-size=1g
     services:
       couchdb:
@@ -35,7 +35,7 @@ jobs:
       # Firefox does not start if the home directory belongs to another user.
       HOME: /root
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       # The tests in tests/compat use micromamba to install programs from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -54,10 +54,12 @@ jobs:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: 26
+      # The runner's own Rust can be older than Cargo.toml requires.
+      - run: rustup update stable
       - run: npm start
       # These runners have no service containers, so only Linux tests against a real CouchDB.
       - name: npm test, without the couchdb suite
@@ -72,7 +74,7 @@ jobs:
       fail-fast: false
       matrix:
         # The oldest and the newest supported version; see the example's README.
-        electron: [29, 45]
+        electron: [29, 46]
     services:
       couchdb:
         image: couchdb:3.5
@@ -87,10 +89,11 @@ jobs:
     env:
       COUCH_URL: http://admin:secret@127.0.0.1:5984
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: 26
+      - run: rustup update stable
       - run: npm run build
       - name: Install Electron
         working-directory: examples/electron-notes

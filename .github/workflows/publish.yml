@@ -19,7 +19,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - run: node scripts/install.mjs
       - run: node scripts/check-release.mjs "$GITHUB_REF_NAME" "$GITHUB_REPOSITORY"
@@ -52,8 +52,7 @@ jobs:
     steps:
       - uses: actions/setup-node@v6
         with:
-          # Trusted publishing needs npm 11.5.1 or later.
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - uses: actions/download-artifact@v8
         with:

@@ -94,7 +94,7 @@ export function isHtml(contentType: string | undefined): boolean {
   return /^text\/html/i.test(contentType ?? '');
 }
 
-/** Creates headers of the same class as `template`. Node 20 loads its own `Headers` slowly. */
+/** Creates headers of the same class as `template`. Node loads its own `Headers` slowly. */
 export function createHeadersLike(template: Headers, entries: [string, string][]): Headers {
   const { constructor }: { constructor: unknown } = template;
   if (!isHeadersClass(constructor)) return new Headers(entries);

@@ -105,7 +105,7 @@ export interface Deferred<T> {
   readonly resolve: (value: T) => void;
 }
 
-/** A promise with its `resolve` function. Node 20 has no `Promise.withResolvers`. */
+/** A promise with its `resolve` function. Older browsers have no `Promise.withResolvers`. */
 export function createDeferred<T = void>(): Deferred<T> {
   let resolve: (value: T) => void = () => {};
   const promise = new Promise<T>((resolvePromise) => {

@@ -1,6 +1,5 @@
 // A reporter for `node --test`. It reduces a run to what a contributor needs to see, as JSON.
 import { relative } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 
 /** @import { TestEvent } from 'node:test/reporters' */
@@ -60,9 +59,7 @@ export default async function* report(events) {
  */
 function describeFailure({ name, file = '', line, details: { error } }, groupNames) {
   if ('failureType' in error && error.failureType === 'subtestsFailed') return '';
-  // Older versions of Node report a URL.
-  const path = file.startsWith('file:') ? fileURLToPath(file) : file;
-  const location = `${relative(process.cwd(), path)}:${line}`;
+  const location = `${relative(process.cwd(), file)}:${line}`;
   const title = [...groupNames, name].join(' > ');
   // Node wraps what a test has thrown. Its own failures, such as a timeout, have a text as cause.
   const cause = error.cause instanceof Error ? error.cause : error;

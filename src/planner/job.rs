@@ -82,10 +82,8 @@ impl Job {
             return Some(command);
         }
         let is_paused = self.recovery.is_paused(now) || link.throttle.blocked_until(now).is_some();
-        if !is_paused {
-            if let Some(batch) = self.next_batch(link, load, now) {
-                return Some(Command::Send(self.start_request(batch, link, now)));
-            }
+        if !is_paused && let Some(batch) = self.next_batch(link, load, now) {
+            return Some(Command::Send(self.start_request(batch, link, now)));
         }
         let fatal_item = self.recovery.fatal_item();
         self.delivery

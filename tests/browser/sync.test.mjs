@@ -6,7 +6,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { SEED, propertySettings } from '../support/property-settings.mjs';
 import { RevisionTreeBuilder, editStepsArbitrary } from '../support/revision-arbitraries.mjs';
@@ -88,7 +88,7 @@ inEachBrowser((browser) => {
     const label = `${browser.name}, ${adapter}`;
 
     test(`${label}: pulls random revision trees like the built-in replicator (FC_SEED=${SEED})`, async (t) => {
-      const scenarios = fc.sample(pullScenarioArbitrary, propertySettings(4));
+      const scenarios = await fc.sample(pullScenarioArbitrary, propertySettings(4));
       for (const [index, scenario] of scenarios.entries()) {
         await t.test(`sample ${index}`, async (t) => {
           const { serverSteps, localSteps, options, sharedRevisionCount } = scenario;
@@ -229,7 +229,7 @@ inEachBrowser((browser) => {
 
     test(`${label}: pushes like the built-in replicator, and syncs conflicting edits`, async (t) => {
       const tab = await openTab(t, browser);
-      const [steps] = fc.sample(editStepsArbitrary({ minLength: 30, maxLength: 30 }), {
+      const [steps] = await fc.sample(editStepsArbitrary({ minLength: 30, maxLength: 30 }), {
         numRuns: 1,
         seed: SEED,
       });

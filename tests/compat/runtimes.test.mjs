@@ -17,10 +17,10 @@ import { optionalTool } from './support/tools.mjs';
 /** PouchDB's Node build has a `fetch` of its own. Its browser build uses the runtime's. */
 const BOTH_BUILDS = ['node', 'browser'];
 
-/** The two newest LTS lines of Node, Bun and Deno. */
+/** Two versions of Node that older versions of Electron contain, Bun and Deno. */
 const RUNTIMES = [
+  { condaPackage: 'nodejs', version: '20', executable: 'node' },
   { condaPackage: 'nodejs', version: '24', executable: 'node' },
-  { condaPackage: 'nodejs', version: '26', executable: 'node' },
   { condaPackage: 'bun', version: '1.3', executable: 'bun', builds: BOTH_BUILDS },
   {
     condaPackage: 'deno',

@@ -2,7 +2,7 @@
 // replicator and once with each plugin variant. All must produce the same target and result.
 
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { buildInitialDocs, initialStateArbitrary } from '../support/database-pairs.mjs';
 import { propertySettings } from '../support/property-settings.mjs';
 import { withDatabase } from '../support/server-database.mjs';
@@ -27,7 +27,7 @@ for (const { version, runs } of /** @type {const} */ ([
   };
 
   test(`a pull matches the built-in replicator, PouchDB ${version}`, async () => {
-    const property = fc.asyncProperty(initialStateArbitrary, (initialState) =>
+    const property = fc.property(initialStateArbitrary, (initialState) =>
       withDatabase(server, async (database) => {
         const comparison = buildComparison(initialState);
         await database.putRevisions(comparison.source);
@@ -38,7 +38,7 @@ for (const { version, runs } of /** @type {const} */ ([
   });
 
   test(`a push matches the built-in replicator, PouchDB ${version}`, async () => {
-    const property = fc.asyncProperty(initialStateArbitrary, (initialState) =>
+    const property = fc.property(initialStateArbitrary, (initialState) =>
       comparePushes(server, buildComparison(initialState)),
     );
     await fc.assert(property, propertySettings(runs));

@@ -176,7 +176,7 @@ impl Run {
 
     fn handle(&mut self, event: Event) {
         let is_progress = matches!(event, Event::Progress { .. });
-        self.needs_poll |= !is_progress || self.now_ms % PROGRESS_POLL_INTERVAL_MS == 0;
+        self.needs_poll |= !is_progress || self.now_ms.is_multiple_of(PROGRESS_POLL_INTERVAL_MS);
         self.planner.handle(self.job, event, self.now());
     }
 
@@ -254,7 +254,7 @@ impl Run {
         let upload_bytes = link.uplink / self.count_in(Phase::Uploading);
         let shared_bytes = link.downlink / self.count_in(Phase::Downloading);
         let download_bytes = shared_bytes.min(link.per_connection);
-        let breaks = break_interval_ms.is_some_and(|interval| self.now_ms % interval == 0);
+        let breaks = break_interval_ms.is_some_and(|interval| self.now_ms.is_multiple_of(interval));
         for mut transfer in std::mem::take(&mut self.transfers) {
             if breaks {
                 self.fail(transfer);

@@ -1,7 +1,7 @@
 // Support for property tests in which two clients, `a` and `b`, sync with a server while documents
 // are edited on all three. The same operations can be applied with and without the plugin.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 /**
  * @typedef {object} Operation

@@ -3,7 +3,7 @@
 // plugin can start from identical databases.
 
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
 import { RevisionTreeBuilder, editStepsArbitrary } from './revision-arbitraries.mjs';
 import { recordEvents } from './record-events.mjs';

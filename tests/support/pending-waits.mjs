@@ -1,5 +1,5 @@
 // Keeps track of what the tests are waiting for, so that a test that times out can name it. See
-// time-limit.mjs. The waits have no timers of their own, which would advance the virtual clock.
+// name-pending-waits.mjs. The waits have no timers, which would advance the virtual clock.
 //
 // Pages import this module too, so it must not import Node's.
 

@@ -12,7 +12,7 @@ if (mainFile.startsWith(UNIT_TEST_DIR)) await import('tsx');
 // The workers and child processes of a test inherit `--import`, and may exit as they like.
 if (mainFile.endsWith('.test.mjs')) {
   failOnEarlyExit();
-  await import('./time-limit.mjs');
+  await import('./name-pending-waits.mjs');
 }
 
 /** `node --test` passes a file that calls `process.exit(0)` before all of its tests have run. */

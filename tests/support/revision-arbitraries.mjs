@@ -2,7 +2,7 @@
 // `RevisionTreeBuilder` turns them into revisions. The same steps always produce the same
 // revisions, so several databases can be given identical contents.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { createHash } from 'node:crypto';
 
 /** @typedef {{ name: string, type: string, data: string }} NewAttachment */

@@ -245,7 +245,7 @@ async function findFiles(matches) {
   const entries = await entriesPromise;
   return entries
     .filter((entry) => entry.isFile() && matches(entry.name))
-    .map((entry) => path.join(entry.parentPath ?? entry.path, entry.name))
+    .map((entry) => path.join(entry.parentPath, entry.name))
     .map((file) => path.relative(NODE_MODULES, file).replaceAll(path.sep, '/'))
     .sort();
 }

@@ -15,7 +15,7 @@ after(() => simulator.close());
 for (let seed = 1; seed <= LAST_SEED; seed++) {
   for (const kind of getKinds(seed)) {
     test(`does no worse than the built-in replicator in the ${kind} of seed ${seed}`, async () => {
-      const { violations } = await simulator.run(generateScenario(seed, kind));
+      const { violations } = await simulator.run(await generateScenario(seed, kind));
 
       const args = ['--seed', String(seed), '--kind', kind];
       assert.ok(violations.length === 0, describeFailure(violations, args));
@@ -43,7 +43,7 @@ const SEEDS_BY_SITUATION = {
 
 for (const [situation, seed] of Object.entries(SEEDS_BY_SITUATION)) {
   test(`does no worse than the built-in replicator if ${situation}`, async () => {
-    const { violations } = await simulator.run(generateScenario(seed, 'situation'));
+    const { violations } = await simulator.run(await generateScenario(seed, 'situation'));
 
     const args = ['--seed', String(seed), '--kind', 'situation'];
     assert.ok(violations.length === 0, describeFailure(violations, args));
@@ -55,7 +55,9 @@ test('finds nothing when it compares the built-in replicator with itself', async
   t.after(() => control.close());
 
   for (let seed = 1; seed <= LAST_SEED; seed++) {
-    const { violations, trace, builtin } = await control.run(generateScenario(seed, 'situation'));
+    const { violations, trace, builtin } = await control.run(
+      await generateScenario(seed, 'situation'),
+    );
 
     const args = ['--seed', String(seed), '--control'];
     assert.ok(violations.length === 0, describeFailure(violations, args));
@@ -64,7 +66,7 @@ test('finds nothing when it compares the built-in replicator with itself', async
 });
 
 test('replays a situation with the same measures', async () => {
-  const scenario = generateScenario(9, 'situation');
+  const scenario = await generateScenario(9, 'situation');
 
   const firstRun = await simulator.run(scenario);
   const secondRun = await simulator.run(scenario);
@@ -76,7 +78,7 @@ test('replays a situation with the same measures', async () => {
 
 for (const [obstacle, seed] of Object.entries({ 'a size limit': 5, 'a decoded path': 10 })) {
   test(`the plain route skips nothing while ${obstacle} stops it`, async () => {
-    const scenario = forceRoute(generateScenario(seed, 'soak'), 'plain');
+    const scenario = forceRoute(await generateScenario(seed, 'soak'), 'plain');
 
     const { violations, trace } = await simulator.run(scenario);
 
@@ -87,7 +89,7 @@ for (const [obstacle, seed] of Object.entries({ 'a size limit': 5, 'a decoded pa
 }
 
 test('replays a scenario with the same requests at the same times', async () => {
-  const scenario = generateScenario(6, 'soak');
+  const scenario = await generateScenario(6, 'soak');
 
   const firstRun = await simulator.run(scenario);
   const secondRun = await simulator.run(scenario);
@@ -97,7 +99,7 @@ test('replays a scenario with the same requests at the same times', async () => 
 });
 
 test('replays a scenario with compressed uploads in the same way', async () => {
-  const scenario = generateScenario(16, 'soak');
+  const scenario = await generateScenario(16, 'soak');
 
   const firstRun = await simulator.run(scenario);
   const secondRun = await simulator.run(scenario);

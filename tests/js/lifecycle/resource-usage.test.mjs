@@ -130,7 +130,7 @@ test('copies `proxyEnv` and `maxSockets` from http.globalAgent to its keep-alive
       createdAgents.push({ agent: this, options });
     }
   }
-  // With NODE_USE_ENV_PROXY, Node 24 passes `proxyEnv` to the global agent. Only the constructor
+  // With NODE_USE_ENV_PROXY, Node passes `proxyEnv` to the global agent. Only the constructor
   // reads that option.
   const proxyEnv = { HTTP_PROXY: 'http://127.0.0.1:9', NO_PROXY: '127.0.0.1' };
   const configuredAgent = new RecordingAgent({ proxyEnv });

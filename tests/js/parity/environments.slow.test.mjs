@@ -13,14 +13,12 @@ const DOCS = [
   { _id: 'served', _attachments: { 'a.txt': { content_type: 'text/plain', data: 'aGk=' } } },
 ];
 
-const HAS_BUILTIN_MODULES = 'getBuiltinModule' in process;
-
 const CASES = [
-  { environments: ['jsdom'], usedEngine: HAS_BUILTIN_MODULES },
+  { environments: ['jsdom'], usedEngine: true },
   { environments: ['jsdom', 'before-node-20.16'], usedEngine: false },
   { environments: ['electron-renderer'], usedEngine: true },
   { environments: ['electron-renderer', 'before-node-20.16'], usedEngine: true },
-  { environments: ['electron-main'], usedEngine: HAS_BUILTIN_MODULES },
+  { environments: ['electron-main'], usedEngine: true },
   { environments: ['electron-main', 'before-node-20.16'], usedEngine: false },
 ];
 

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults, startFakeCouchDB } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { RevisionTreeBuilder, editStepsArbitrary } from '../../support/revision-arbitraries.mjs';
@@ -192,7 +192,7 @@ test(
   'recovers from transient faults with and without WebAssembly',
   { timeout: 110_000 },
   async () => {
-    const property = fc.asyncProperty(transientScenarioArbitrary, async (scenario) => {
+    const property = fc.property(transientScenarioArbitrary, async (scenario) => {
       const { steps, gapSize, serverFaults, batchSize } = scenario;
       const sourceDocs = new RevisionTreeBuilder().applySteps(steps);
       const targetDocs = sourceDocs.filter(

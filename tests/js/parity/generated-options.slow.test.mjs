@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { withLocalDb, withServers } from '../../support/database-pairs.mjs';
 import { makeReplicatedDoc, makeRev } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
@@ -194,7 +194,7 @@ for (const version of /** @type {const} */ ([7, 9])) {
     // The plugin warns about invalid options.
     t.mock.method(console, 'warn', () => {});
     const { builtin, withWasm } = getPouchVariants(version);
-    const property = fc.asyncProperty(callArbitrary, async (call) => {
+    const property = fc.property(callArbitrary, async (call) => {
       const expected = await replicate(builtin, call);
       const actual = await replicate(withWasm, call);
       assert.deepEqual(actual.outcome, expected.outcome);
@@ -209,7 +209,7 @@ test('pendingUploads() and verify() list the documents that the built-in sync th
     [shared, push, pull].some((options) => options?.filter?.create() === 'a/b/c');
   const withoutSince = (options) =>
     Object.fromEntries(Object.entries(options).filter(([name]) => name !== 'since'));
-  const property = fc.asyncProperty(callArbitrary, async ({ shared, push, pull, ...rest }) => {
+  const property = fc.property(callArbitrary, async ({ shared, push, pull, ...rest }) => {
     const call = {
       ...rest,
       method: 'sync',

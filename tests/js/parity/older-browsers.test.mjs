@@ -1,11 +1,12 @@
 // In a browser that is too old for it, the plugin leaves PouchDB unchanged. Its functions either do
 // what PouchDB does, or reject.
+//
+// These tests run in real time, because the virtual clock needs the function that they remove.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setupServer } from '../../support/fixtures.mjs';
 import { createLocalDb, loadFreshPlugin, loadFreshPouchDB } from '../../support/pouchdb.mjs';
-import '../../support/virtual-time.mjs';
 
 /** @import { TestContext } from 'node:test' */
 

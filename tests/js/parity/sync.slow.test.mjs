@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { testParity, seqNumber, getPouchVariants } from '../../support/parity.mjs';
 import { faults, startFakeCouchDB } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { operationsArbitrary, applyEdit, wrapServerDatabase } from '../../support/clients.mjs';
@@ -123,7 +123,7 @@ for (const { version, runs } of /** @type {const} */ ([
   { version: 7, runs: 1 },
 ])) {
   test(`random edits sync as with the built-in replicator, PouchDB ${version}`, async () => {
-    const property = fc.asyncProperty(scenarioArbitrary, async (scenario) => {
+    const property = fc.property(scenarioArbitrary, async (scenario) => {
       const expected = await runScenario(version, ['builtin', 'builtin'], scenario);
 
       const withOnePlugin = await runScenario(version, ['builtin', 'withWasm'], scenario);
@@ -205,7 +205,7 @@ test(
   { timeout: 110_000 },
   async () => {
     const { builtin, withWasm } = getPouchVariants(9);
-    const property = fc.asyncProperty(liveScenarioArbitrary, async (scenario) => {
+    const property = fc.property(liveScenarioArbitrary, async (scenario) => {
       const { operations, delaysMs, failures } = scenario;
       const couch = await startFakeCouchDB({ roundTripMs: 6 });
       const database = couch.db('db');

@@ -79,9 +79,9 @@ function parseOptions() {
 
 /**
  * @param {ReturnType<typeof parseOptions>} options
- * @returns {Generator<Case>}
+ * @returns {AsyncGenerator<Case>}
  */
-function* generateCases({ scenario, from, to, kind: onlyKind }) {
+async function* generateCases({ scenario, from, to, kind: onlyKind }) {
   if (scenario) {
     yield { args: ['--scenario', scenario], scenario: JSON.parse(readFileSync(scenario, 'utf8')) };
     return;
@@ -89,7 +89,7 @@ function* generateCases({ scenario, from, to, kind: onlyKind }) {
   for (let seed = from; seed <= to; seed++) {
     for (const kind of onlyKind ? [onlyKind] : getKinds(seed)) {
       const args = ['--seed', String(seed), '--kind', kind];
-      yield { args, scenario: generateScenario(seed, kind), seed, kind };
+      yield { args, scenario: await generateScenario(seed, kind), seed, kind };
     }
   }
 }
@@ -161,7 +161,7 @@ async function main(options) {
 
   async function runThread() {
     const simulator = new Simulator(options);
-    for (const testCase of cases) {
+    for await (const testCase of cases) {
       await runCase(simulator, testCase);
       const count = totals.passed + totals.failed;
       if (count % PROGRESS_INTERVAL === 0) console.log(`At seed ${testCase.seed} of ${options.to}`);

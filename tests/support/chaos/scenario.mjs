@@ -4,7 +4,7 @@
 //
 // The first value of every choice is the simplest, because fast-check shrinks toward it.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Wrapper } from './wrappers.mjs';
 
 /** One name is a prefix of the other, to catch state that is looked up by URL prefix. */

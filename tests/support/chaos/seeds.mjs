@@ -1,6 +1,6 @@
 // Turns a seed into scenarios, and shrinks them.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { situations } from './situations.mjs';
 import { soaks } from './soaks.mjs';
 
@@ -22,8 +22,9 @@ export function getKinds(seed) {
  * @param {number} seed
  * @param {string} kind `situation` or `soak`.
  */
-export function generateScenario(seed, kind) {
-  return fc.sample(ARBITRARIES[kind], parametersFor(seed))[0];
+export async function generateScenario(seed, kind) {
+  const [scenario] = await fc.sample(ARBITRARIES[kind], parametersFor(seed));
+  return scenario;
 }
 
 /**
@@ -34,9 +35,16 @@ export function generateScenario(seed, kind) {
  * @param {(scenario: any) => Promise<boolean>} fails
  */
 export async function shrink(seed, kind, fails) {
-  const property = fc.asyncProperty(ARBITRARIES[kind], async (each) => !(await fails(each)));
-  const { counterexample } = await fc.check(property, parametersFor(seed));
-  return counterexample[0];
+  let smallest;
+  const property = fc.property(ARBITRARIES[kind], async (scenario) => {
+    const hasFailed = await fails(scenario);
+    // Each failure is the starting point of the next step.
+    if (hasFailed) smallest = scenario;
+    return !hasFailed;
+  });
+  // Without the default reporter, `assert` resolves although the property fails.
+  await fc.assert(property, { ...parametersFor(seed), noDefaultPlugins: true });
+  return smallest;
 }
 
 /**
@@ -45,5 +53,5 @@ export async function shrink(seed, kind, fails) {
  * @param {number} seed
  */
 function parametersFor(seed) {
-  return { seed, numRuns: 1, unbiased: true };
+  return { seed, numRuns: 1, plugins: [fc.unbiased()] };
 }

@@ -4,7 +4,7 @@
 //
 // Another device is not simulated. Its changes are written directly to the server.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { DELETED_ID, RENAMED_IDS, WATCHED_PREFIX } from './measurement.mjs';
 import { REFUSED_PREFIX } from './refused-documents.mjs';
 import { DATABASE_NAMES, optional, PHOTO_BYTES, weighted } from './scenario.mjs';

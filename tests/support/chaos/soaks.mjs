@@ -1,7 +1,7 @@
 // Generates soak scenarios: long, random sequences of edits, replications, restarts and faults on
 // two devices. Two replicators soon diverge in them, so only the oracle judges the result.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { STALENESS_KINDS } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { FILTERS } from './filters.mjs';
 import { ERROR_ROWS, GZIP_FAULTS, REQUEST_FAULTS } from './gateway.mjs';

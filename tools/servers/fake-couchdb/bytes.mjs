@@ -32,18 +32,6 @@ export function gunzip(bytes) {
   return zlib.gunzipSync(/** @type {any} */ (bytes));
 }
 
-/** @param {string} text */
-export function crc32(text) {
-  // The demos run on this server, and `zlib.crc32` needs Node 20.15.
-  const polynomial = 0xedb88320;
-  let crc = ~0;
-  for (const byte of Buffer.from(text)) {
-    crc ^= byte;
-    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? polynomial : 0);
-  }
-  return ~crc >>> 0;
-}
-
 /**
  * Compares two strings by their UTF-8 bytes. JavaScript's `<` compares UTF-16 code units, which
  * can give a different order.

@@ -3,8 +3,8 @@
 
 import { EventEmitter } from 'node:events';
 import { randomBytes } from 'node:crypto';
+import { crc32 } from 'node:zlib';
 import { getUncompressedBytes } from './attachments.mjs';
-import { crc32 } from './bytes.mjs';
 import { documentFromJson, documentToJson } from './document.mjs';
 import { notFound } from './errors.mjs';
 import { getRevPath, RevTree } from './rev-tree.mjs';

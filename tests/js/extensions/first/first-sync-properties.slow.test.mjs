@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { pendingUploads } from '../../../../dist/index.js';
 import { getPouchVariants } from '../../../support/parity.mjs';
 import { faults } from '../../../../tools/servers/fake-couchdb/index.mjs';
@@ -393,7 +393,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     { timeout: 150_000 },
     async (t) => {
       let scenarioCount = 0;
-      const property = fc.asyncProperty(scenarioArbitrary, (scenario) => {
+      const property = fc.property(scenarioArbitrary, (scenario) => {
         scenarioCount += 1;
         return runScenario(PouchDB, scenario);
       });

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { pendingUploads } from '../../../../dist/index.js';
 import { getPouchVariants } from '../../../support/parity.mjs';
 import { faults } from '../../../../tools/servers/fake-couchdb/index.mjs';
@@ -141,7 +141,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     `pendingUploads() stays correct through random edits, failures and restarts (${variant})`,
     { timeout: 120_000 },
     async () => {
-      const property = fc.asyncProperty(scenarioArbitrary, (scenario) =>
+      const property = fc.property(scenarioArbitrary, (scenario) =>
         withServers([[]], ([couch]) => runScenario(PouchDB, couch, scenario)),
       );
       await fc.assert(property, { ...propertySettings(5), endOnFailure: true });
