@@ -3,7 +3,7 @@
 
 import { createHook } from 'node:async_hooks';
 import { subscribe } from 'node:diagnostics_channel';
-import { Gunzip, Gzip } from 'node:zlib';
+import zlib, { Gunzip, Gzip } from 'node:zlib';
 
 /** @typedef {import('node:net').Socket} Socket */
 
@@ -101,6 +101,16 @@ createHook({
   },
 }).enable();
 
+// Track `readFile`, whose request is not listed as an active resource, unlike other file operations.
+createHook({
+  init(id, type) {
+    if (type === 'FSREQCALLBACK') backgroundJobs.add(id);
+  },
+  after(id) {
+    backgroundJobs.delete(id);
+  },
+}).enable();
+
 // Track gzip compression and decompression, which also run on the thread pool.
 for (const { prototype } of [Gzip, Gunzip]) {
   const { _transform: transform } = prototype;
@@ -115,6 +125,20 @@ for (const { prototype } of [Gzip, Gunzip]) {
       finish();
       callback(...result);
     });
+  };
+}
+
+// These two functions process their input in one step, without `_transform`.
+for (const name of ['gzip', 'gunzip']) {
+  const original = zlib[name];
+  zlib[name] = (...args) => {
+    const callback = args.pop();
+    const job = Symbol('zlib');
+    original(...args, (...result) => {
+      backgroundJobs.delete(job);
+      callback(...result);
+    });
+    backgroundJobs.add(job);
   };
 }
 

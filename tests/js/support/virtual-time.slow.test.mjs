@@ -18,7 +18,10 @@ const LARGE_TEXT = 'x'.repeat(5_000_000);
 
 /** @type {Record<string, (t: import('node:test').TestContext) => Promise<unknown>>} */
 const IO_OPERATIONS = {
-  'a file read': () => readFile(new URL(import.meta.url)),
+  // One read often finishes before the clock has a chance to advance.
+  async 'file reads'() {
+    for (let count = 0; count < 500; count++) await readFile(new URL(import.meta.url));
+  },
   'a child process': () => promisify(execFile)(process.execPath, ['--version']),
   compression: () =>
     new Response(new Blob([LARGE_TEXT]).stream().pipeThrough(new CompressionStream('gzip'))).blob(),
