@@ -4,7 +4,7 @@
 // Conflicting notes never have attachments. PouchDB's built-in replicator is known to fetch the
 // wrong attachment data for a losing revision, which would make the compared databases differ.
 import { createHash } from 'node:crypto';
-import { readdir, readFile } from 'node:fs/promises';
+import { glob, readFile } from 'node:fs/promises';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -241,7 +241,8 @@ async function readSections() {
  * @param {(fileName: string) => boolean} matches
  */
 async function findFiles(matches) {
-  entriesPromise ??= readdir(NODE_MODULES, { recursive: true, withFileTypes: true });
+  // A recursive `readdir` would follow the link to this repository, and return to node_modules.
+  entriesPromise ??= Array.fromAsync(glob('**/*', { cwd: NODE_MODULES, withFileTypes: true }));
   const entries = await entriesPromise;
   return entries
     .filter((entry) => entry.isFile() && matches(entry.name))
