@@ -1,5 +1,5 @@
 // Finds out why a page cannot reach a server. Browsers report an outage, a CORS error and a CSP
-// violation the same way, but one to three small requests can distinguish them.
+// violation the same way, but a few small requests can distinguish them.
 import { globals } from '../platform/environment.js';
 import { startTimeout } from '../platform/timers.js';
 import type { UnreachableReason, WhyUnreachableOptions } from '../public-types.js';
@@ -20,6 +20,8 @@ interface Checks {
   connect: Check;
   /** Whether the page may read the server's responses. */
   read: Check;
+  /** Whether the page may read the response to a request that needs no CORS preflight. */
+  readWithoutPreflight?: Check;
 }
 
 /**
@@ -38,10 +40,14 @@ export function whyUnreachable(
       return response ?? probe({ mode: 'no-cors', credentials: 'omit' });
     },
     async read(probe) {
-      const response = await probe({ headers, credentials: 'omit' });
+      // PouchDB sends this header even with GET, so the CORS settings have to allow it.
+      const allHeaders = new Headers(headers);
+      allHeaders.set('content-type', 'application/json');
+      const response = await probe({ headers: allHeaders, credentials: 'omit' });
       if (!response || response.status === 401) return response;
-      return probe({ headers, credentials: 'include' });
+      return probe({ headers: allHeaders, credentials: 'include' });
     },
+    readWithoutPreflight: (probe) => probe({ credentials: 'omit' }),
   });
 }
 
@@ -79,7 +85,7 @@ function mayLoseCredentialsWithoutCors(): boolean {
 async function diagnose(
   url: string,
   signal: AbortSignal | undefined,
-  { connect, read }: Checks,
+  { connect, read, readWithoutPreflight }: Checks,
 ): Promise<UnreachableReason | null> {
   if (!globals.location || signal?.aborted) return null;
   const serverUrl = new URL(url);
@@ -92,9 +98,9 @@ async function diagnose(
     const connectionProblem = await checkConnection(serverUrl, () => connect(probe));
     if (connectionProblem) return connectionProblem;
     if (serverUrl.origin === globalThis.origin) return null;
-    const response = await read(probe);
-    if (response || controller.signal.aborted) return null;
-    return { code: 'fast_sync_cors', message: corsAdvice(serverUrl.origin) };
+    if (await read(probe)) return null;
+    const response = await readWithoutPreflight?.(probe);
+    return controller.signal.aborted ? null : explainUnreadableResponse(serverUrl, response);
   } finally {
     clearTimeout(timer);
     unlink?.();
@@ -145,12 +151,31 @@ function explainMissingResponse({ origin, protocol, hostname }: URL): Unreachabl
   };
 }
 
-function corsAdvice(serverOrigin: string): string {
+/** @param response - The response to a request without a preflight, if the page may read it. */
+function explainUnreadableResponse(
+  { origin }: URL,
+  response: Response | undefined,
+): UnreachableReason {
+  if (response && response.status >= 500) {
+    return {
+      code: 'fast_sync_network',
+      message: `${origin} responds with ${response.status}. If it is a proxy, is CouchDB running?`,
+    };
+  }
+  // A proxy's error page usually has no CORS headers, and the browser then hides its status too.
+  const cause = response
+    ? 'its CORS settings do not let this page read the response.'
+    : 'the browser hides the response from this page. Either a proxy sends an error such as 502 ' +
+      'because CouchDB is down, or the CORS settings are wrong. To see which, open the URL in a ' +
+      'new tab.';
+  return { code: 'fast_sync_cors', message: `${origin} responds, but ${cause} ${corsAdvice()}` };
+}
+
+function corsAdvice(): string {
   // A page that was loaded from a file has the origin "null".
   const allowedOrigin = globalThis.origin === 'null' ? '*' : globalThis.origin;
   return (
-    `${serverOrigin} responds, but its CORS settings do not let this page read the response. ` +
-    'In CouchDB, set enable_cors = true in [chttpd], ' +
+    'For CORS in CouchDB, set enable_cors = true in [chttpd], ' +
     `and in [cors] set origins = ${allowedOrigin}, credentials = true and ` +
     'headers = accept, authorization, content-type, origin, referer.'
   );

@@ -125,6 +125,36 @@ inEachBrowser((browser) => {
     assert.equal(reason.code, 'fast_sync_network');
   });
 
+  test(`${browser.name}: whyUnreachable() finds CORS settings that lack PouchDB's Content-Type`, async (t) => {
+    const cors = { headers: ['accept', 'authorization'] };
+    const { url } = await setupServer(t, { docs: 1, cors });
+    const tab = await openTab(t, browser);
+    const reason = await tab.call('whyUnreachable', url);
+    assert.equal(reason?.code, 'fast_sync_cors');
+    assert.match(reason.message, /its CORS settings .*content-type/);
+  });
+
+  test(`${browser.name}: whyUnreachable() names a proxy that responds with 502`, async (t) => {
+    const tab = await openTab(t, browser);
+    const options = { headers: { authorization: `Basic ${btoa('anna:secret')}` } };
+    const cases = [
+      {
+        headers: { 'access-control-allow-origin': '*' },
+        code: 'fast_sync_network',
+        message: /responds with 502/,
+      },
+      { headers: {}, code: 'fast_sync_cors', message: /Either a proxy .*502.*, or the CORS/ },
+    ];
+    for (const { headers, code, message } of cases) {
+      const origin = await startHttpServer(t, (_request, response) =>
+        response.writeHead(502, headers).end('Bad gateway'),
+      );
+      const reason = await tab.call('whyUnreachable', `${origin}/db`, options);
+      assert.equal(reason.code, code);
+      assert.match(reason.message, message);
+    }
+  });
+
   test(`${browser.name}: a replication reports a CORS error even if an earlier sync succeeded`, async (t) => {
     const { couch, url } = await setupServer(t, { docs: 5 });
     const tab = await openTab(t, browser);
@@ -204,12 +234,14 @@ inEachBrowser((browser) => {
     const tab = await openTab(t, browser);
     const dialogs = await interceptPasswordDialogs(t, tab.page);
     for (const allowsCors of [true, false]) {
-      const serverOrigin = await startHttpServer(t, ({ headers }, response) => {
+      const serverOrigin = await startHttpServer(t, ({ method, headers }, response) => {
         if (allowsCors && headers.origin) {
           response.setHeader('access-control-allow-origin', headers.origin);
           response.setHeader('access-control-allow-credentials', 'true');
+          response.setHeader('access-control-allow-headers', 'content-type');
         }
-        response.writeHead(401, BASIC_AUTH_CHALLENGE).end('{}');
+        if (allowsCors && method === 'OPTIONS') response.writeHead(204).end();
+        else response.writeHead(401, BASIC_AUTH_CHALLENGE).end('{}');
       });
       const url = `${serverOrigin}/db`;
       const reason = await tab.call('whyUnreachable', url);
