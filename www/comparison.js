@@ -5,12 +5,13 @@ import { RpcClient } from '../tools/shared/rpc.js';
 import { diffSnapshots } from '../tools/shared/snapshot.js';
 import { runVariants } from '../tools/shared/variants.js';
 import { VARIANT_ORDER } from './format.js';
+import { explainSyncError } from './sync-error.js';
+import { deleteLeftovers, withTemporaryDatabases } from './temporary-databases.js';
 
 /** This Web Lock allows only one tab at a time, because all tabs use the same database names. */
 const LOCK_NAME = 'pouchdb-fast-sync-race';
 
-/** PouchDB adds this prefix to the names of its IndexedDB databases. */
-const INDEXEDDB_PREFIX = '_pouch_';
+const DB_NAMES = VARIANT_ORDER.map(getDbName);
 
 /** @typedef {import('../tools/shared/variants.js').Variant} Variant */
 /** @typedef {import('./worker.js').PullResult} PullResult */
@@ -28,7 +29,8 @@ const INDEXEDDB_PREFIX = '_pouch_';
  * @property {(variant: Variant, progress: import('./worker.js').Progress) => void} onProgress
  * @property {(variant: Variant, traffic: import('./worker.js').Traffic) => void} onTraffic
  * @property {(variant: Variant, result: PullResult) => void} onComplete
- * @property {(variant: Variant, error: Error) => void} onError
+ * @property {(variant: Variant, reason: string) => void} onError
+ * @property {() => void} onVerify
  * @property {(variant: Variant, docsRead: number) => void} onSnapshotProgress
  */
 
@@ -42,6 +44,11 @@ const INDEXEDDB_PREFIX = '_pouch_';
 /** Another tab is already running a comparison. */
 export class BusyError extends Error {}
 
+/** Deletes the copies of a comparison that an earlier page did not finish. */
+export function deleteLeftoverCopies() {
+  return deleteLeftovers(DB_NAMES);
+}
+
 /**
  * @param {ComparisonParams} params
  * @param {ComparisonListener} listener
@@ -51,11 +58,12 @@ export class BusyError extends Error {}
  * @throws {BusyError}
  */
 export async function runComparison(params, listener, signal) {
+  const run = () => withTemporaryDatabases(DB_NAMES, () => runInWorkers(params, listener, signal));
   // Web Locks are available only in secure contexts.
-  if (!navigator.locks) return runInWorkers(params, listener, signal);
+  if (!navigator.locks) return run();
   return navigator.locks.request(LOCK_NAME, { ifAvailable: true }, (lock) => {
     if (!lock) throw new BusyError();
-    return runInWorkers(params, listener, signal);
+    return run();
   });
 }
 
@@ -80,7 +88,9 @@ async function runInWorkers({ urls, auth, mode }, listener, signal) {
       return true;
     } catch (error) {
       signal.throwIfAborted();
-      listener.onError(variant, error);
+      const reason = await explainSyncError(error, urls[variant], auth, signal);
+      signal.throwIfAborted();
+      listener.onError(variant, reason);
       return false;
     }
   }
@@ -88,6 +98,7 @@ async function runInWorkers({ urls, auth, mode }, listener, signal) {
   try {
     const succeeded = await runVariants(pull, { names: VARIANT_ORDER });
     if (!succeeded.builtin || !succeeded.plugin) return undefined;
+    listener.onVerify();
     const expected = await workers.get('builtin').takeSnapshot();
     const actual = await workers.get('plugin').takeSnapshot();
     const documents = Object.values(actual);
@@ -102,11 +113,15 @@ async function runInWorkers({ urls, auth, mode }, listener, signal) {
   }
 }
 
+/** @param {Variant} variant */
+function getDbName(variant) {
+  return `pouchdb-fast-sync-page-${variant}`;
+}
+
 /** The page's side of worker.js. */
 class VariantWorker {
   #worker = new Worker('worker.js');
   #variant;
-  #dbName;
   #client;
 
   /**
@@ -115,7 +130,6 @@ class VariantWorker {
    */
   constructor(variant, listener) {
     this.#variant = variant;
-    this.#dbName = `pouchdb-fast-sync-page-${variant}`;
     const onEvent = ({ progress, traffic, docsRead }) => {
       if (progress) listener.onProgress(variant, progress);
       else if (traffic) listener.onTraffic(variant, traffic);
@@ -131,7 +145,7 @@ class VariantWorker {
 
   /** Loads PouchDB and creates an empty local database. */
   open() {
-    return this.#client.call('open', { variant: this.#variant, dbName: this.#dbName });
+    return this.#client.call('open', { variant: this.#variant, dbName: getDbName(this.#variant) });
   }
 
   /**
@@ -159,13 +173,8 @@ class VariantWorker {
 
   /** Stops the worker and deletes its database. */
   async dispose() {
-    // This fails if the worker was terminated, so also delete the database directly.
+    // This fails if the worker was terminated, which leaves the database to `withTemporaryDatabases`.
     await this.#client.call('destroy').catch(() => {});
     this.#worker.terminate();
-    await new Promise((resolve) => {
-      const request = indexedDB.deleteDatabase(INDEXEDDB_PREFIX + this.#dbName);
-      request.onsuccess = resolve;
-      request.onerror = resolve;
-    });
   }
 }

@@ -3,7 +3,7 @@
 import { whyUnreachable } from '../js/http/why-unreachable.js';
 import { decodeCredential } from '../tools/shared/url.js';
 
-const REQUEST_TIMEOUT_MS = 15_000;
+export const REQUEST_TIMEOUT_MS = 15_000;
 
 /** @typedef {{ username: string, password: string }} Auth */
 
@@ -115,12 +115,15 @@ async function requestInfo(url, auth, signal) {
 }
 
 /**
+ * Returns the headers that PouchDB sends. The server's CORS settings have to allow all of them.
+ *
  * @param {Auth | undefined} auth
  * @returns {Record<string, string>}
  */
-function createHeaders(auth) {
-  if (!auth) return { accept: 'application/json' };
+export function createHeaders(auth) {
+  const headers = { accept: 'application/json', 'content-type': 'application/json' };
+  if (!auth) return headers;
   const bytes = new TextEncoder().encode(`${auth.username}:${auth.password}`);
   const authorization = `Basic ${btoa(String.fromCharCode(...bytes))}`;
-  return { accept: 'application/json', authorization };
+  return { ...headers, authorization };
 }

@@ -5,6 +5,7 @@ import { FormError } from './database-check.js';
 import { byId, createElement } from './dom.js';
 import { clearFormError, prepareSource, showFormError } from './form.js';
 import { formatTime } from './format.js';
+import { deleteLeftovers, withTemporaryDatabases } from './temporary-databases.js';
 
 /** The temporary local database in which the doctor measures writes. */
 const SCRATCH_DB_NAME = 'fast-sync-doctor';
@@ -25,6 +26,7 @@ export function addDoctorPanel() {
   panel.setAttribute('aria-labelledby', heading.id);
   report.setAttribute('role', 'status');
   byId('output').append(panel);
+  deleteLeftovers([SCRATCH_DB_NAME]);
 }
 
 async function runDiagnosis() {
@@ -34,13 +36,15 @@ async function runDiagnosis() {
     const { urls, auth } = await prepareSource(new AbortController().signal);
     await loadScript('pouchdb.min.js');
     await loadScript('pouchdb.indexeddb.min.js');
-    const scratch = new PouchDB(SCRATCH_DB_NAME, { adapter: 'indexeddb' });
-    try {
-      const db = new PouchDB(urls.plugin, { skip_setup: true, auth });
-      showDiagnosis(await diagnose(db, { scratch, progress: showProgress }));
-    } finally {
-      await scratch.destroy();
-    }
+    await withTemporaryDatabases([SCRATCH_DB_NAME], async () => {
+      const scratch = new PouchDB(SCRATCH_DB_NAME, { adapter: 'indexeddb' });
+      try {
+        const db = new PouchDB(urls.plugin, { skip_setup: true, auth });
+        showDiagnosis(await diagnose(db, { scratch, progress: showProgress }));
+      } finally {
+        await scratch.destroy();
+      }
+    });
   } catch (error) {
     report.replaceChildren();
     showFormError(error instanceof FormError ? error : new FormError(error.message));

@@ -1,5 +1,5 @@
 // Entry point of the web demo. Connects the form, the comparison and the views.
-import { BusyError, runComparison } from './comparison.js';
+import { BusyError, deleteLeftoverCopies, runComparison } from './comparison.js';
 import { FormError } from './database-check.js';
 import { addDoctorPanel } from './doctor-panel.js';
 import { byId } from './dom.js';
@@ -18,12 +18,15 @@ let controller;
 
 initForm();
 addDoctorPanel();
+deleteLeftoverCopies();
 setStatus('Press “Start” to begin.');
 byId('form').addEventListener('submit', (/** @type {SubmitEvent} */ event) => {
   event.preventDefault();
   if (!controller) start();
 });
 byId('cancel').addEventListener('click', () => controller?.abort());
+// The workers would otherwise keep their databases open, which delays the deletion.
+addEventListener('pagehide', () => controller?.abort());
 
 async function start() {
   controller = new AbortController();
@@ -47,6 +50,7 @@ async function start() {
       setStatus('Nothing was synced.');
       formError = error;
     } else {
+      setStatus(`The comparison failed: ${error.message}`);
       throw error;
     }
   } finally {
@@ -75,7 +79,10 @@ async function compareAndShowResult(source, signal) {
     if (signal.aborted && hasResults()) return undefined;
     throw error;
   });
-  if (!hasResults()) return;
+  if (!hasResults()) {
+    progressView.showFailures();
+    return;
+  }
 
   const databasesDiffer = verification?.differences.length > 0;
   const sourceChanged = databasesDiffer && (await source.hasChanged().catch(() => false));

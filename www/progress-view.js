@@ -3,14 +3,7 @@
 import { formatCount, formatSeconds, pluralize } from '../tools/shared/format.js';
 import { drawChart } from './chart.js';
 import { byId, createElement } from './dom.js';
-import {
-  describeSyncError,
-  formatSize,
-  formatTime,
-  VARIANT_LABELS,
-  VARIANT_ORDER,
-  VARIANT_TITLES,
-} from './format.js';
+import { formatSize, formatTime, VARIANT_LABELS, VARIANT_ORDER, VARIANT_TITLES } from './format.js';
 import { drawRequestCharts } from './request-chart.js';
 
 /** Minimum interval between redraws of the charts while data arrives, in ms. */
@@ -37,6 +30,7 @@ const MIN_RUNNING_AXIS_MS = 1000;
  * @property {number} elapsedMs - The time that the variant's row shows.
  * @property {number} announcedQuarters - Progress last announced to screen readers, from 0 to 3.
  * @property {PullResult} [result] - Set when the variant has completed.
+ * @property {string} [failureReason] - Set if it failed.
  * @property {boolean} [isDiscarded] - Set if it failed or was cancelled.
  */
 
@@ -89,6 +83,17 @@ export class ProgressView {
       if (!this.#states[variant].result) this.#discard(variant, '', 'cancelled');
     }
     this.#redraw();
+  }
+
+  /** Sets the status to the variants that failed, and why. */
+  showFailures() {
+    const failed = VARIANT_ORDER.filter((variant) => this.#states[variant].failureReason);
+    const variantsByReason = Map.groupBy(failed, (variant) => this.#states[variant].failureReason);
+    const sentences = [...variantsByReason].map(([reason, variants]) => {
+      const labels = variants.map((variant) => VARIANT_LABELS[variant]);
+      return `${new Intl.ListFormat('en').format(labels)} failed: ${reason}.`;
+    });
+    setStatus(sentences.join(' '));
   }
 
   /** Shows the final time and counters of all variants that have completed. */
@@ -152,21 +157,23 @@ export class ProgressView {
     this.#states[variant].result = result;
     this.#states[variant].elapsedMs = result.ms;
     this.#showResultRow(variant);
-    // The built-in replicator runs last, and verification follows.
-    if (variant === 'builtin') setStatus('Comparing the copies.');
-    else setStatus(`${VARIANT_LABELS[variant]} finished after ${formatTime(result.ms)}.`);
+    setStatus(`${VARIANT_LABELS[variant]} finished after ${formatTime(result.ms)}.`);
     this.#redraw();
   }
 
   /**
    * @param {Variant} variant
-   * @param {Error} error
+   * @param {string} reason
    */
-  onError(variant, error) {
-    const reason = describeSyncError(error);
+  onError(variant, reason) {
     this.#discard(variant, 'failed', reason);
-    setStatus(`${VARIANT_LABELS[variant]} failed: ${reason}.`);
+    this.#states[variant].failureReason = reason;
+    this.showFailures();
     this.#redraw();
+  }
+
+  onVerify() {
+    setStatus('Comparing the copies.');
   }
 
   /**

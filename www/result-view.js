@@ -1,4 +1,5 @@
 // Shows the result of a comparison: a summary, any differences between the databases, and a table.
+import { ENOUGH_DOCS_FOR_FAILURE } from '../tools/demo/pull-modes.mjs';
 import { formatCount, formatRatio, pluralize } from '../tools/shared/format.js';
 import { formatDifference } from '../tools/shared/snapshot.js';
 import { byId, createElement } from './dom.js';
@@ -32,7 +33,7 @@ export function hideResult() {
 export function showResult(report) {
   const { results, verification, sourceChanged, mode } = report;
   // After an injected failure, differences are expected. The summary counts the missing documents.
-  const differences = mode === 'failure' ? [] : (verification?.differences ?? []);
+  const differences = results.builtin.hasMetFailure ? [] : (verification?.differences ?? []);
   const summary = mode === 'failure' ? createFailureSummary(report) : createSpeedupSummary(report);
   byId('summary').replaceChildren(...summary);
   byId('summary').classList.toggle('error', differences.length > 0);
@@ -67,8 +68,16 @@ function createSpeedupSummary({ results: { builtin, tuned, plugin }, verificatio
 
 /** @param {Report} report */
 function createFailureSummary({ results: { builtin, plugin } }) {
+  if (!builtin.hasMetFailure) {
+    return [
+      'None of PouchDB’s requests failed, because it finished too soon. ' +
+        `Try a database with at least ${formatCount(ENOUGH_DOCS_FOR_FAILURE)} documents.`,
+    ];
+  }
   const missingDocs = plugin.docs - builtin.docs;
-  const pluginResult = `The plugin received ${pluralize(plugin.docs, 'document')}`;
+  const pluginResult =
+    `The plugin received ${pluralize(plugin.docs, 'document')}` +
+    (plugin.hasMetFailure ? '' : ' without meeting the failure');
   if (missingDocs <= 0) {
     return [`One request failed. ${pluginResult}, and PouchDB ${formatCount(builtin.docs)}.`];
   }
@@ -150,6 +159,9 @@ function createTableRows({ results, verification, preflightCounts, mode }) {
   );
   addRow('Everything stored', ({ ms }) => formatTime(ms));
   addRow('Documents', ({ docs }) => formatCount(docs));
+  if (mode === 'failure') {
+    addRow('Met the failure', ({ hasMetFailure }) => (hasMetFailure ? 'yes' : 'no'));
+  }
   addRow('Requests', ({ requests }) => formatCount(requests));
   if (preflightCounts) {
     addRow('Additional CORS preflights', (_, variant) => formatCount(preflightCounts[variant]));

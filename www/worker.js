@@ -1,6 +1,6 @@
 // The Web Worker that runs one variant. It replicates into an empty IndexedDB database and reports
 // its progress to the page. comparison.js calls its methods.
-import { countDocuments, createFailingFetch, PULL_MODES } from '../tools/demo/pull-modes.mjs';
+import { countDocuments, FailureInjector, PULL_MODES } from '../tools/demo/pull-modes.mjs';
 import { handleRequest } from '../tools/shared/rpc.js';
 import { takeSnapshot } from '../tools/shared/snapshot.js';
 import { VARIANTS } from '../tools/shared/variants.js';
@@ -33,6 +33,7 @@ const EMPTY_WASM_MODULE = Uint8Array.of(0, 0x61, 0x73, 0x6d, 1, 0, 0, 0);
  * @property {number} ms
  * @property {number} [notesMs] - In the notebook, when only files were left.
  * @property {number} docs - Documents written, including deleted ones.
+ * @property {boolean} [hasMetFailure] - Whether it sent the request that was made to fail.
  * @property {number} writeFailures
  * @property {number} requests
  * @property {number} receivedBytes
@@ -73,11 +74,12 @@ const methods = {
    * @returns {Promise<PullResult>}
    */
   async pull({ variant, url, auth, mode }, emit) {
+    const injector = mode === 'failure' ? new FailureInjector(PouchDB.fetch, variant) : undefined;
     const source = new PouchDB(url, {
       // Never create the database, even if it has been deleted since the page checked it.
       skip_setup: true,
       auth,
-      ...(mode === 'failure' && { fetch: createFailingFetch(PouchDB.fetch, variant) }),
+      ...(injector && { fetch: injector.fetch }),
     });
     const emitProgress = (/** @type {number} */ docs, /** @type {number} */ ms) =>
       emit({ progress: { docs, ms } });
@@ -86,6 +88,7 @@ const methods = {
     meter.start(url);
     const { ms, notesMs, writeFailures, stats } = await PULL_MODES[mode](variant, local, source, {
       options: mode === 'normal' ? { fastSync: { first: { limit: RECENT_DOC_COUNT } } } : {},
+      injector,
       observe: (replication, elapsedMs) =>
         readableDocs.observe(replication, elapsedMs, emitProgress),
     });
@@ -98,6 +101,7 @@ const methods = {
       ms,
       notesMs,
       docs,
+      hasMetFailure: injector?.hasFailed,
       writeFailures,
       requests: meter.requestCount,
       receivedBytes: meter.receivedBytes,

@@ -10,8 +10,8 @@ import { fetchRemoteInfo, redactPassword } from '../../tools/demo/remote.mjs';
 import { createSampleNotes } from '../../tools/sample-data/sample-notes.mjs';
 import { countTraffic } from '../../tools/demo/traffic.mjs';
 import { withChild } from '../../tools/shared/child-process.js';
-import { startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
-import { makeDocs } from '../support/fixtures.mjs';
+import { faults, startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
+import { makeDocs, setupServer } from '../support/fixtures.mjs';
 
 const require = createRequire(import.meta.url);
 const PouchDB = require('pouchdb').plugin(require('pouchdb-adapter-memory'));
@@ -24,12 +24,35 @@ before(async () => {
 });
 after(() => couch.stop());
 
-test('the terminal demo syncs both samples, and finds the databases equal', async () => {
+/** @param {string[]} args */
+function runDemo(...args) {
   const script = fileURLToPath(new URL('../../tools/demo/start.mjs', import.meta.url));
-  const { stdout } = await promisify(execFile)(process.execPath, [script]);
+  return promisify(execFile)(process.execPath, [script, ...args]);
+}
+
+test('the terminal demo syncs both samples, and finds the databases equal', async () => {
+  const { stdout } = await runDemo();
   assert.match(stdout, /^pouchdb-fast-sync +[\d.]+ s +\d+ +[\d.]+ MB +yes$/m);
   assert.match(stdout, /notes readable +everything stored/);
   assert.match(stdout, /^pouchdb-fast-sync +[\d.]+ s +[\d.]+ s +yes$/m);
+});
+
+test('--fail claims no failure if PouchDB finishes before the request that would fail', async (t) => {
+  const { url } = await setupServer(t, { docs: 40 });
+  const { stdout } = await runDemo('--fail', url);
+  assert.match(stdout, /^PouchDB +no +40 +0$/m);
+  assert.match(stdout, /None of PouchDB's requests failed/);
+  assert.doesNotMatch(stdout, /depends on timing/);
+});
+
+test('--fail prints the error of a sync that fails, and exits with 1', async (t) => {
+  const { couch: server, url } = await setupServer(t, { docs: 3 });
+  const action = faults.status(403, { error: 'forbidden', reason: 'broken for the test' });
+  server.faults.add({ when: { path: /_changes/ }, times: Infinity, action });
+  await assert.rejects(runDemo('--fail', url), {
+    code: 1,
+    stdout: /^pouchdb-fast-sync failed: .*broken for the test/m,
+  });
 });
 
 test('the link, the server and the client count the same traffic', async (t) => {

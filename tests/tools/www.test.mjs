@@ -1,29 +1,30 @@
 // End-to-end tests of the web demo in www/, served with the sample database and from a static host.
-// Set SCREENSHOTS=1 to save screenshots in both color schemes and two widths to target/screenshots.
 import assert from 'node:assert/strict';
-import { createServer, request } from 'node:http';
-import { mkdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { request } from 'node:http';
 import { after, before, test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { createSampleNotes } from '../../tools/sample-data/sample-notes.mjs';
-import { buildWebDemo } from '../../scripts/lib/web-demo.mjs';
 import { packIntoRows } from '../../www/request-chart.js';
 import { serveDemo, serveStatic } from '../../www/serve.mjs';
 import { startFakeCouchDB } from '../../tools/servers/fake-couchdb/index.mjs';
-import { waitFor } from '../support/record-events.mjs';
 import { setupServer } from '../support/fixtures.mjs';
-import { startChromium } from '../browser/support/browsers.mjs';
+import {
+  assertNoOverflow,
+  assertStorageIsEmpty,
+  getText,
+  getValue,
+  isHidden,
+  openPage,
+  pauseDocumentRequests,
+  readResultTable,
+  setInput,
+  setupWebDemo,
+  VIEWPORT,
+  waitForStatus,
+} from '../browser/support/web-demo.mjs';
 
-const SCREENSHOT_DIR = fileURLToPath(new URL('../../target/screenshots/', import.meta.url));
 const CREDENTIALS = { user: 'anna', password: 'p@ss: wörd' };
 const NOTE_COUNT = 150;
 
-/** What a browser's toolbars leave of a window that is 720 px high. */
-const VIEWPORT = { width: 1280, height: 600 };
-
-/** @type {import('puppeteer-core').Browser} */
-let chromium;
 /** @type {import('../../www/serve.mjs').Site} */
 let site;
 /**
@@ -33,10 +34,9 @@ let site;
  */
 let couch;
 
+setupWebDemo();
 before(async () => {
-  await buildWebDemo();
-  [chromium, site, couch] = await Promise.all([
-    startChromium(),
+  [site, couch] = await Promise.all([
     serveDemo({ maxNotes: NOTE_COUNT, rttMs: 20 }),
     startFakeCouchDB({
       users: { [CREDENTIALS.user]: { password: CREDENTIALS.password, roles: ['_admin'] } },
@@ -45,7 +45,7 @@ before(async () => {
   const docs = Array.from({ length: 40 }, (_, n) => ({ _id: `note-${n}`, n, text: 'Zürich 🙂' }));
   couch.db('notes').bulkDocs(docs);
 });
-after(() => Promise.all([chromium?.close(), site?.stop(), couch?.stop()]));
+after(() => Promise.all([site?.stop(), couch?.stop()]));
 
 test('runs all variants from the keyboard, reports equal databases and cleans up', async (t) => {
   const { page, consoleErrors } = await openPage(t, site.url);
@@ -151,123 +151,6 @@ test('applies the settings, blocks a second tab, and cleans up after a cancellat
   assert.deepEqual(consoleErrors, []);
 });
 
-test('explains invalid input and creates no database', async (t) => {
-  const { page } = await openPage(t, site.url);
-  await page.focus('#sources input');
-  await page.keyboard.press('ArrowLeft');
-  assert.equal(await page.$eval('#custom-fields', isHidden), false);
-  const noCorsOrigin = await startHttpServer(t, (_request, response) => response.end('{}'));
-  const noCredentialsOrigin = await startHttpServer(t, (_request, response) =>
-    response.setHeader('access-control-allow-origin', '*').end('{"db_name":"notes"}'),
-  );
-  const notCouchOrigin = await startHttpServer(t, ({ headers }, response) =>
-    response
-      .setHeader('access-control-allow-origin', headers.origin ?? '*')
-      .setHeader('access-control-allow-credentials', 'true')
-      .end('{"hello":"world"}'),
-  );
-
-  /** @type {[url: string, user: string, password: string, message: RegExp, focusedId: string][]} */
-  const cases = [
-    ['notes', '', '', /not a URL/, 'url'],
-    [couch.url, '', '', /is a server\. Add the name/, 'url'],
-    [`${couch.url}/notes`, '', '', /requires a user and a password \(401\)/, 'user'],
-    [
-      `${couch.url}/notes`,
-      'anna',
-      'wrong',
-      /does not accept “anna” and this password \(401\)/,
-      'password',
-    ],
-    [
-      `${couch.url}/missing`,
-      'anna',
-      CREDENTIALS.password,
-      /There is no database at .*missing \(404\)\. Nothing was created/,
-      'url',
-    ],
-    ['http://127.0.0.1:9/notes', '', '', /cannot be reached/, 'url'],
-    [`${noCorsOrigin}/notes`, '', '', /CORS.*enable_cors/s, 'url'],
-    [`${noCredentialsOrigin}/notes`, '', '', /CORS.*credentials = true/s, 'url'],
-    [`${notCouchOrigin}/notes`, '', '', /not like a CouchDB database/, 'url'],
-  ];
-  for (const [url, user, password, message, focusedId] of cases) {
-    await setInput(page, 'url', url);
-    await setInput(page, 'user', user);
-    await setInput(page, 'password', password);
-    await page.click('#run');
-    await page.waitForFunction(
-      `!document.querySelector('#run').disabled && !document.querySelector('#form-error').hidden`,
-    );
-    assert.match(await page.$eval('#form-error', getText), message);
-    assert.equal(await page.evaluate('document.activeElement.id'), focusedId);
-  }
-  await assertNoOverflow(page, 'form-error');
-  assert.equal(couch.databases.has('missing'), false);
-});
-
-test('reports a failed sync without charts, and clears the report on the next run', async (t) => {
-  const { page } = await openPage(t, site.url);
-  await page.focus('#sources input');
-  await page.keyboard.press('ArrowLeft');
-  // This server passes the page's initial check, but rejects all other requests.
-  const brokenOrigin = await startHttpServer(t, (request, response) => {
-    response
-      .setHeader('access-control-allow-origin', request.headers.origin ?? '*')
-      .setHeader('access-control-allow-credentials', 'true');
-    response
-      .setHeader('access-control-allow-headers', 'content-type')
-      .setHeader('content-type', 'application/json');
-    const isDatabase = /^\/notes\/?$/.test(request.url ?? '');
-    response
-      .writeHead(isDatabase || request.method === 'OPTIONS' ? 200 : 400)
-      .end(
-        isDatabase
-          ? '{"db_name":"notes","doc_count":3}'
-          : '{"error":"bad_request","reason":"broken for the test"}',
-      );
-  });
-  await setInput(page, 'url', `${brokenOrigin}/notes`);
-  await page.click('#run');
-  await waitForStatus(page, /failed: broken for the test/);
-  assert.deepEqual(
-    await page.$$eval('#chart-section, #requests-section, #result', (elements) =>
-      elements.map((element) => /** @type {any} */ (element).hidden),
-    ),
-    [true, true, true],
-  );
-  await assertNoOverflow(page, 'failed');
-  await setInput(page, 'url', 'notes');
-  await page.click('#run');
-  await page.waitForFunction(`!document.querySelector('#form-error').hidden`);
-  assert.doesNotMatch(await page.$eval('#output', getText), /failed/);
-});
-
-test('reports how many documents the built-in replicator loses if one request fails', async (t) => {
-  const { couch: server, url } = await setupServer(t, {
-    docs: Array.from({ length: 1_000 }, (_, n) => ({ _id: `note-${n}` })),
-  });
-  delayBuiltinRetry(t, server, 1_000);
-  const host = await serveStatic();
-  t.after(() => host.stop());
-  const { page } = await openPage(t, host.url);
-  await setInput(page, 'url', url);
-  await page.click('#inject-failure');
-  await page.click('#run');
-  await waitForStatus(page, /^Done/);
-  const [plugin, , builtin] = (await readResultTable(page)).Documents;
-  assert.equal(plugin, '1,000');
-  // The exact number depends on which requests were in flight.
-  const missing = 1_000 - Number(builtin);
-  assert.ok(missing > 0);
-  assert.match(
-    await page.$eval('#summary', getText),
-    new RegExp(`^${missing}documents are missing with PouchDB alone.*plugin received 1,000 `),
-  );
-  await assertNoOverflow(page, 'injected-failure');
-  await assertStorageIsEmpty(page);
-});
-
 test('stacks only the requests that run at the same time', () => {
   const [first, overlapping, next, last] = [
     [0, 10],
@@ -349,109 +232,6 @@ test('the doctor panel diagnoses the selected database and cleans up', async (t)
     [],
   );
 });
-
-/**
- * Opens a page in a new browser context, and collects its errors and warnings.
- *
- * @param {import('node:test').TestContext} t
- * @param {string} url
- */
-async function openPage(t, url) {
-  const context = await chromium.createBrowserContext();
-  t.after(() => context.close());
-  const page = await context.newPage();
-  page.setDefaultTimeout(60_000);
-  await page.setViewport(VIEWPORT);
-  /** @type {string[]} */
-  const consoleErrors = [];
-  page.on('console', (message) => {
-    // Ignore the 404 that the browser logs when a first sync looks for its checkpoint.
-    if (['error', 'warn'].includes(message.type()) && !/\b404\b/.test(message.text()))
-      consoleErrors.push(message.text());
-  });
-  page.on('pageerror', (error) => consoleErrors.push(String(error)));
-  await page.goto(url);
-  return { page, context, consoleErrors };
-}
-
-/**
- * The built-in replicator loses documents only if its failed attempt, which keeps running, writes a
- * checkpoint before the retry reads one. The backoff is random, so this makes the server hold the
- * retry's first request until that checkpoint has been written.
- *
- * @param {import('node:test').TestContext} t
- * @param {import('../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} server
- * @param {number} lastSeq
- */
-function delayBuiltinRetry(t, server, lastSeq) {
-  // The seventh page is the last one before the failure in tools/demo/pull-modes.mjs. Only
-  // the built-in replicator uses pages of 100 rows.
-  const findSeventhPage = () =>
-    server
-      .findRequests(/_changes/)
-      .find(({ query }) => query.limit === '100' && parseInt(query.since) === 600);
-  const hasLastCheckpoint = () =>
-    server
-      .findRequests(/^PUT .*_local/)
-      .some(
-        ({ id, status, bodyJSON }) =>
-          id > findSeventhPage().id && status === 201 && parseInt(bodyJSON.last_seq) === lastSeq,
-      );
-  server.faults.add({
-    when: ({ method, path }) => method === 'GET' && path === '/' && findSeventhPage() !== undefined,
-    action: { name: 'wait for the checkpoint', before: () => waitFor(t, hasLastCheckpoint) },
-  });
-}
-
-/**
- * Pauses `_bulk_get` requests, so that a sync cannot finish before the test has inspected it.
- *
- * @param {import('puppeteer-core').Page} page
- * @returns {Promise<() => Promise<void>>} Resumes the requests.
- */
-async function pauseDocumentRequests(page) {
-  const session = await page.createCDPSession();
-  await session.send('Fetch.enable', { patterns: [{ urlPattern: '*/_bulk_get*' }] });
-  return () => session.send('Fetch.disable');
-}
-
-/**
- * @param {import('puppeteer-core').Page} page
- * @param {string} name
- */
-async function saveScreenshots(page, name) {
-  mkdirSync(SCREENSHOT_DIR, { recursive: true });
-  for (const scheme of ['dark', 'light']) {
-    await page.emulateMediaFeatures([{ name: 'prefers-color-scheme', value: scheme }]);
-    await page.screenshot({
-      path: join(SCREENSHOT_DIR, `www-${name}-${scheme}.png`),
-      fullPage: true,
-    });
-  }
-}
-
-/**
- * Asserts that nothing overflows horizontally on a phone or a desktop screen.
- *
- * @param {import('puppeteer-core').Page} page
- * @param {string} name - Identifies the page's state in screenshots and failure messages.
- */
-async function assertNoOverflow(page, name) {
-  for (const width of [360, VIEWPORT.width]) {
-    await page.setViewport({ ...VIEWPORT, width });
-    // The charts are redrawn one frame after a resize.
-    await page.evaluate(
-      () => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))),
-    );
-    if (process.env.SCREENSHOTS) await saveScreenshots(page, `${name}-${width}`);
-    const overflowing = await page.$$eval('html, #form, #output, #output > section', (boxes) =>
-      boxes
-        .filter(({ scrollWidth, clientWidth }) => scrollWidth > clientWidth)
-        .map(({ id, scrollWidth }) => `${id} ${scrollWidth}`),
-    );
-    assert.deepEqual(overflowing, [], `${name} at a width of ${width} px`);
-  }
-}
 
 /**
  * Asserts that the button, the bars and the result are visible without scrolling.
@@ -581,71 +361,3 @@ async function tabTo(page, id) {
   }
   assert.fail(`#${id} cannot be reached with the Tab key`);
 }
-
-/**
- * @param {import('puppeteer-core').Page} page
- * @param {RegExp} status
- */
-async function waitForStatus(page, status) {
-  await page.waitForSelector('#run:enabled');
-  assert.match(await page.$eval('#status', getText), status);
-}
-
-/**
- * @param {import('puppeteer-core').Page} page
- * @returns {Promise<Record<string, string[]>>}
- */
-async function readResultTable(page) {
-  return Object.fromEntries(
-    await page.$$eval('#result-table tbody tr', (rows) =>
-      rows.map((row) => {
-        const [header, ...cells] = [...row.cells].map(({ textContent }) => textContent ?? '');
-        return [header, cells];
-      }),
-    ),
-  );
-}
-
-/** @param {import('puppeteer-core').Page} page */
-async function assertStorageIsEmpty(page) {
-  const storage = await page.evaluate(async () => ({
-    databases: (await indexedDB.databases()).map(({ name }) => name),
-    webStorageItems: localStorage.length + sessionStorage.length,
-    cookies: document.cookie,
-  }));
-  assert.deepEqual(storage, { databases: [], webStorageItems: 0, cookies: '' });
-}
-
-/**
- * @param {import('puppeteer-core').Page} page
- * @param {string} id
- * @param {string} newValue
- */
-async function setInput(page, id, newValue) {
-  await page.$eval(
-    `#${id}`,
-    (input, inputValue) => {
-      /** @type {any} */ (input).value = inputValue;
-      input.dispatchEvent(new Event('input', { bubbles: true }));
-    },
-    newValue,
-  );
-}
-
-/**
- * @param {import('node:test').TestContext} t
- * @param {import('node:http').RequestListener} listener
- */
-async function startHttpServer(t, listener) {
-  const server = createServer(listener);
-  await new Promise((resolve) => server.listen(0, '127.0.0.1', () => resolve(undefined)));
-  t.after(() => {
-    server.close();
-    server.closeAllConnections();
-  });
-  return `http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}`;
-}
-
-const isHidden = (/** @type {any} */ element) => element.offsetParent === null;
-const getText = (/** @type {any} */ element) => element.textContent;
-const getValue = (/** @type {any} */ element) => element.value;

@@ -3,14 +3,27 @@ import { measurePull } from '../shared/measure.js';
 
 /** @typedef {import('../shared/variants.js').Variant} Variant */
 
-/** @typedef {keyof typeof PULL_MODES} PullMode */
+/** @typedef {'normal' | 'notebook' | 'failure'} PullMode */
 
-/** The function that measures a pull in each mode. */
+/**
+ * @callback MeasureMode
+ * @param {Variant} variant
+ * @param {PouchDB.Database} local
+ * @param {PouchDB.Database} source
+ * @param {import('../shared/measure.js').MeasureOptions & { injector?: FailureInjector }} options
+ * @returns {Promise<import('../shared/measure.js').Measurement>}
+ */
+
+/**
+ * The function that measures a pull in each mode.
+ *
+ * @type {Record<PullMode, MeasureMode>}
+ */
 export const PULL_MODES = {
   normal: measurePull,
   // Shows how long notes wait for files.
   notebook: measureNotebookPull,
-  // Shows which documents are lost. The source must use `createFailingFetch`.
+  // Shows which documents are lost. The source must use the `fetch` of `injector`.
   failure: measurePullWithRetry,
 };
 
@@ -20,26 +33,48 @@ export const PULL_MODES = {
  */
 const FAILING_REQUEST_NUMBER = { builtin: 8, tuned: 3, plugin: 2 };
 
+/** A pull with `retry` gives up after this many failed attempts. One is due to the injected failure. */
+const MAX_FAILED_ATTEMPTS = 3;
+
+/** With this many documents, the built-in replicator gets as far as its failing request. */
+export const ENOUGH_DOCS_FOR_FAILURE = 1000;
+
 /**
- * Wraps `fetch` so that one `_changes` request gets the 500 response that CouchDB sends while a
- * shard is starting.
- *
- * @param {typeof globalThis.fetch} fetch
- * @param {Variant} variant
- * @returns {typeof globalThis.fetch}
+ * Gives one `_changes` request the 500 response that CouchDB sends while a shard is starting. The
+ * pull of a small database ends before that request.
  */
-export function createFailingFetch(fetch, variant) {
-  let changesRequests = 0;
-  return async (url, init) => {
-    if (!String(url).includes('_changes?')) return fetch(url, init);
-    changesRequests++;
-    if (changesRequests !== FAILING_REQUEST_NUMBER[variant]) return fetch(url, init);
-    const body = JSON.stringify({
-      error: 'internal_server_error',
-      reason: 'No DB shards could be opened.',
-    });
-    return new Response(body, { status: 500, headers: { 'content-type': 'application/json' } });
+export class FailureInjector {
+  /** Whether the request has been sent. */
+  hasFailed = false;
+  #fetch;
+  #requestsLeft;
+
+  /**
+   * @param {typeof globalThis.fetch} fetch
+   * @param {Variant} variant
+   */
+  constructor(fetch, variant) {
+    this.#fetch = fetch;
+    this.#requestsLeft = FAILING_REQUEST_NUMBER[variant];
+  }
+
+  /** @type {typeof globalThis.fetch} */
+  fetch = async (url, init) => {
+    if (String(url).includes('_changes?') && --this.#requestsLeft === 0) {
+      this.hasFailed = true;
+      const body = JSON.stringify({
+        error: 'internal_server_error',
+        reason: 'No DB shards could be opened.',
+      });
+      return new Response(body, { status: 500, headers: { 'content-type': 'application/json' } });
+    }
+    return this.#fetch(url, init);
   };
+
+  /** Lets all further requests through. */
+  stop() {
+    this.#requestsLeft = Infinity;
+  }
 }
 
 /**
@@ -48,9 +83,11 @@ export function createFailingFetch(fetch, variant) {
  * In the result, `ms` covers both pulls, and everything else only the first. `observe` sees only the
  * first, too: use {@link countDocuments} to find out what has arrived.
  *
- * @type {typeof measurePull}
+ * @type {MeasureMode}
  */
-async function measurePullWithRetry(variant, local, source, { options, observe } = {}) {
+async function measurePullWithRetry(variant, local, source, { options, observe, injector }) {
+  /** @type {Error[]} */
+  const errors = [];
   const livePull = await measurePull(variant, local, source, {
     options: { ...options, live: true, retry: true },
     observe(replication, elapsedMs) {
@@ -58,8 +95,13 @@ async function measurePullWithRetry(variant, local, source, { options, observe }
       replication.on('paused', (/** @type {Error | undefined} */ error) => {
         if (!error) replication.cancel();
       });
+      replication.on('requestError', (/** @type {Error} */ error) => {
+        if (errors.push(error) === MAX_FAILED_ATTEMPTS) replication.cancel();
+      });
     },
   });
+  if (errors.length >= MAX_FAILED_ATTEMPTS) throw errors.at(-1);
+  injector.stop();
   const secondPull = await measurePull(variant, local, source, { options });
   return { ...livePull, ms: livePull.ms + secondPull.ms };
 }

@@ -2,6 +2,7 @@
 import { formatCount, formatMegabytes, formatRatio, formatSeconds } from '../shared/format.js';
 import { diffSnapshots, formatDifference } from '../shared/snapshot.js';
 import { VARIANT_NAMES } from '../shared/variants.js';
+import { ENOUGH_DOCS_FOR_FAILURE } from './pull-modes.mjs';
 import { applyStyle, formatTable, VARIANT_LABELS } from './terminal.mjs';
 
 const MAX_LISTED_DIFFERENCES = 10;
@@ -85,10 +86,7 @@ export function printComparison(results, mode) {
   if (process.stdout.isTTY) console.log('');
   console.log(`${formatTable(['', ...Object.keys(columns), 'same database'], rows)}\n`);
 
-  for (const variant of VARIANT_NAMES) {
-    const { error } = results[variant];
-    if (error) console.log(`${VARIANT_LABELS[variant]} failed: ${error}`);
-  }
+  printErrors(results);
   printSpeedups(results, mode);
   for (const [variant, variantDifferences] of differences) {
     if (variantDifferences.length > 0) printDifferences(variant, variantDifferences);
@@ -100,25 +98,41 @@ export function printComparison(results, mode) {
  * Prints how many documents each variant is missing after the injected failure.
  *
  * @param {Results} results
- * @returns {boolean} Whether the plugin is missing none.
+ * @returns {boolean} Whether all variants succeeded, and the plugin is missing none.
  */
 export function printMissingDocs(results) {
-  const docCounts = VARIANT_NAMES.map((variant) => results[variant].docs ?? 0);
-  const totalDocs = Math.max(...docCounts);
-  const rows = VARIANT_NAMES.map((variant, index) => [
-    VARIANT_LABELS[variant],
-    formatCount(docCounts[index]),
-    formatCount(totalDocs - docCounts[index]),
-  ]);
+  const totalDocs = Math.max(...VARIANT_NAMES.map((variant) => results[variant].docs ?? 0));
+  const rows = VARIANT_NAMES.map((variant) => {
+    const { error, hasMetFailure, docs } = results[variant];
+    if (error) return [VARIANT_LABELS[variant], ...Array(3).fill('failed')];
+    const counts = [docs, totalDocs - docs].map(formatCount);
+    return [VARIANT_LABELS[variant], hasMetFailure ? 'yes' : 'no', ...counts];
+  });
   console.log(`
-Each variant synced with live and retry, and one _changes request failed with 500.
+Each variant synced with live and retry, while one _changes request was set to fail with 500.
 Then each synced once more, without a failure.
 
-${formatTable(['', 'documents', 'missing'], rows)}`);
-  if (Math.min(...docCounts) === totalDocs) {
-    console.log('\nNothing is missing this time. The result depends on timing, so try again.');
+${formatTable(['', 'met the failure', 'documents', 'missing'], rows)}
+`);
+  if (VARIANT_NAMES.some((variant) => results[variant].error)) {
+    printErrors(results);
+    return false;
   }
-  return (results.plugin.docs ?? 0) === totalDocs;
+  if (!results.builtin.hasMetFailure) {
+    console.log(`None of PouchDB's requests failed, because it finished too soon.
+Try a database with at least ${formatCount(ENOUGH_DOCS_FOR_FAILURE)} documents.`);
+  } else if (VARIANT_NAMES.every((variant) => results[variant].docs === totalDocs)) {
+    console.log('Nothing is missing this time. The result depends on timing, so try again.');
+  }
+  return results.plugin.docs === totalDocs;
+}
+
+/** @param {Results} results */
+function printErrors(results) {
+  for (const variant of VARIANT_NAMES) {
+    const { error } = results[variant];
+    if (error) console.log(`${VARIANT_LABELS[variant]} failed: ${error}`);
+  }
 }
 
 /** @param {Difference[] | undefined} differences - `undefined` if no comparison was possible. */
