@@ -37,6 +37,13 @@ test('the terminal demo syncs both samples, and finds the databases equal', asyn
   assert.match(stdout, /^pouchdb-fast-sync +[\d.]+ s +[\d.]+ s +yes$/m);
 });
 
+test('--fail lets every variant meet the failure in the sample, and finish', async () => {
+  const { stdout } = await runDemo('--fail');
+  assert.match(stdout, /^PouchDB +yes +[\d,]+ +[\d,]+$/m);
+  assert.match(stdout, /^PouchDB \(batch_size 1000\) +yes +[\d,]+ +[\d,]+$/m);
+  assert.match(stdout, /^pouchdb-fast-sync +yes +3,000 +0$/m);
+});
+
 test('--fail claims no failure if PouchDB finishes before the request that would fail', async (t) => {
   const { url } = await setupServer(t, { docs: 40 });
   const { stdout } = await runDemo('--fail', url);

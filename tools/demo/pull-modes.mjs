@@ -33,8 +33,14 @@ export const PULL_MODES = {
  */
 const FAILING_REQUEST_NUMBER = { builtin: 8, tuned: 3, plugin: 2 };
 
-/** A pull with `retry` gives up after this many failed attempts. One is due to the injected failure. */
-const MAX_FAILED_ATTEMPTS = 3;
+/**
+ * A pull with `retry` gives up after this many real requests have failed. Failed attempts say less:
+ * after the injected failure, those of the built-in replicator keep cancelling each other.
+ */
+const MAX_REAL_FAILURES = 3;
+
+/** Error statuses that a healthy replication gets for its checkpoints. */
+const EXPECTED_STATUSES = [404, 409];
 
 /** With this many documents, the built-in replicator gets as far as its failing request. */
 export const ENOUGH_DOCS_FOR_FAILURE = 1000;
@@ -46,6 +52,8 @@ export const ENOUGH_DOCS_FOR_FAILURE = 1000;
 export class FailureInjector {
   /** Whether the request has been sent. */
   hasFailed = false;
+  /** How many other requests have failed. */
+  realFailures = 0;
   #fetch;
   #requestsLeft;
 
@@ -68,7 +76,14 @@ export class FailureInjector {
       });
       return new Response(body, { status: 500, headers: { 'content-type': 'application/json' } });
     }
-    return this.#fetch(url, init);
+    try {
+      const response = await this.#fetch(url, init);
+      if (!response.ok && !EXPECTED_STATUSES.includes(response.status)) this.realFailures++;
+      return response;
+    } catch (error) {
+      if (!init?.signal?.aborted) this.realFailures++;
+      throw error;
+    }
   };
 
   /** Lets all further requests through. */
@@ -86,8 +101,8 @@ export class FailureInjector {
  * @type {MeasureMode}
  */
 async function measurePullWithRetry(variant, local, source, { options, observe, injector }) {
-  /** @type {Error[]} */
-  const errors = [];
+  /** @type {Error | undefined} */
+  let lastingError;
   const livePull = await measurePull(variant, local, source, {
     options: { ...options, live: true, retry: true },
     observe(replication, elapsedMs) {
@@ -96,11 +111,13 @@ async function measurePullWithRetry(variant, local, source, { options, observe, 
         if (!error) replication.cancel();
       });
       replication.on('requestError', (/** @type {Error} */ error) => {
-        if (errors.push(error) === MAX_FAILED_ATTEMPTS) replication.cancel();
+        if (injector.realFailures < MAX_REAL_FAILURES) return;
+        lastingError ??= error;
+        replication.cancel();
       });
     },
   });
-  if (errors.length >= MAX_FAILED_ATTEMPTS) throw errors.at(-1);
+  if (lastingError) throw lastingError;
   injector.stop();
   const secondPull = await measurePull(variant, local, source, { options });
   return { ...livePull, ms: livePull.ms + secondPull.ms };
