@@ -176,14 +176,18 @@ export async function pendingUploads(
 }
 
 /**
- * Compares all leaves of two databases in both directions, including conflicts and deletions,
- * regardless of checkpoints. It reads both changes feeds in pages, and updates the records of
- * {@link pendingUploads}. It never creates the remote database, and works without installing the
- * plugin.
+ * Compares all leaves of two databases in both directions, including conflicts, deletions and
+ * attachments, regardless of checkpoints. It reads both changes feeds in pages, and updates the
+ * records of {@link pendingUploads}. An attachment is only downloaded if the two digests differ, as
+ * they do for compressed text. It never creates the remote database, and works without installing
+ * the plugin.
  *
  * With `repair`, it resends denied documents, recovers those that PouchDB's built-in replicator has
- * skipped, and checks that a cluster has a write quorum. It also restores documents that were purged
- * on either side. Without the filter of the sync, a repair transfers all documents.
+ * skipped, and checks that a cluster has a write quorum.
+ *
+ * Prefer `sync.fastSync.verify()` for a repair. This function only repairs if it has the filters,
+ * the wrappers and the `fetch` of the app's latest sync with that server, also after a restart. If
+ * there has been none, pass a remote database, and both `push` and `pull`.
  *
  * @param db - A local database.
  * @param remote - The remote database, or its URL.
@@ -191,16 +195,15 @@ export async function pendingUploads(
  * @returns The documents that are missing on each side. With `repair`, those that are still
  *   missing.
  * @throws `TypeError` if an argument is invalid.
- * @throws {@link FastSyncError} if a database fails.
+ * @throws {@link FastSyncError} if a database fails, or with the code `fast_sync_unsafe_repair`.
  * @throws The signal's reason if it aborts.
  * @throws `Error` in a browser that is too old for the plugin.
  * @example
  * ```ts
  * import { verify } from 'pouchdb-fast-sync';
  *
- * // Stop all edits first, also in other tabs.
- * const { missingOnRemote } = await verify(db, url, { repair: true });
- * if (missingOnRemote.length === 0) await db.destroy();
+ * const { missingOnLocal, missingOnRemote } = await verify(db, url);
+ * console.log(`${missingOnLocal.length} to download, ${missingOnRemote.length} to upload`);
  * ```
  */
 export async function verify(

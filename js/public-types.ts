@@ -379,6 +379,11 @@ export interface Inspector<Statistics> {
    * the filter of this replication.
    */
   pendingUploads(): Promise<string[]>;
+  /**
+   * Calls {@link verify} with the databases, filters and plugin options of this replication, even if
+   * it has ended. A direction that it does not have is compared, but never repaired.
+   */
+  verify(options?: SyncVerifyOptions): Promise<VerifyResult>;
 }
 
 /**
@@ -493,6 +498,7 @@ export type ErrorCode =
   | 'fast_sync_row'
   | 'fast_sync_restarts'
   | 'fast_sync_events_withheld'
+  | 'fast_sync_unsafe_repair'
   | 'fast_sync_attachment'
   | 'fast_sync_storage_full'
   | 'fast_sync_database_closed'
@@ -563,8 +569,8 @@ export interface BulkGetOptions {
  */
 export interface VerifyOptions {
   /**
-   * Transfers what is missing, in both directions. This also restores documents that were purged on
-   * one side.
+   * Transfers what is missing, in the directions in which the app replicates. A document that may
+   * have been purged is only restored if `doc_ids` names it.
    *
    * @defaultValue false
    */
@@ -573,6 +579,26 @@ export interface VerifyOptions {
   signal?: AbortSignal | undefined;
   /** Is called after each batch. */
   onProgress?: ((progress: VerifyProgress) => void) | undefined;
+}
+
+/**
+ * The options of `fastSync.verify()`.
+ *
+ * @example
+ * ```ts
+ * import type { SyncVerifyOptions } from 'pouchdb-fast-sync';
+ *
+ * const uploadsOnly: SyncVerifyOptions = { repair: true, pull: { doc_ids: [] } };
+ * await db.sync(url, { live: true }).fastSync?.verify(uploadsOnly);
+ * ```
+ */
+export interface SyncVerifyOptions extends VerifyOptions {
+  /** Only these documents, as far as they pass the filter of the replication. */
+  doc_ids?: string[] | undefined;
+  /** The `doc_ids` of the upload alone. An empty list skips that direction. */
+  push?: { doc_ids: string[] } | undefined;
+  /** The `doc_ids` of the download alone. An empty list skips that direction. */
+  pull?: { doc_ids: string[] } | undefined;
 }
 
 /**
@@ -601,7 +627,7 @@ export interface VerifyProgress {
 }
 
 /**
- * The result of {@link verify}. Both lists are sorted.
+ * The result of {@link verify}. All lists are sorted.
  *
  * @example
  * ```ts
@@ -615,11 +641,22 @@ export interface VerifyResult {
   /** The IDs of the documents with a leaf that the local database lacks. */
   missingOnLocal: string[];
   /**
-   * The IDs of the documents with a leaf that the server lacks. While a cluster has no write quorum
-   * (status 202), also those of which one node may hold the only copy. Design documents that the
-   * server has denied are left out, and so are leaves for which PouchDB has no body.
+   * The IDs of the documents with a leaf or an attachment that the server lacks. While a cluster has
+   * no write quorum (status 202), also those of which one node may hold the only copy. Design
+   * documents that the server has denied are left out, and so are leaves for which PouchDB has no
+   * body, and deleted documents that were purged.
    */
   missingOnRemote: string[];
+  /**
+   * Those of both lists that may be missing because they were purged. On a server that has purged
+   * anything, these are all but the edits that are still to be pushed, or were denied.
+   */
+  possiblyPurged: string[];
+  /**
+   * Those of `missingOnRemote` whose revision the server has, but with another attachment, or one
+   * that it cannot deliver. Only a new edit can upload them.
+   */
+  differentAttachments: string[];
 }
 
 /**

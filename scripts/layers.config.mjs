@@ -68,15 +68,16 @@ export default {
     },
     {
       name: 'independent-extensions',
-      comment: 'Only the status may use pending uploads, and only tabs may use the status.',
+      comment:
+        'The status uses pending uploads, tabs use the status, and verify uses what uploads need.',
       severity: 'error',
-      from: { path: '^js/extensions/([^/]+)/' },
+      from: { path: '^js/extensions/([^/]+)/', pathNot: '^js/extensions/verify/' },
       to: { path: '^js/extensions/', pathNot: '^js/extensions/($1|pending|status)/' },
     },
     {
-      name: 'pending-only-for-status',
+      name: 'pending-only-for-status-and-verify',
       severity: 'error',
-      from: { path: '^js/extensions/', pathNot: '^js/extensions/(pending|status)/' },
+      from: { path: '^js/extensions/', pathNot: '^js/extensions/(pending|status|verify)/' },
       to: { path: '^js/extensions/pending/' },
     },
     {

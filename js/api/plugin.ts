@@ -10,6 +10,7 @@ import {
   recordNewDatabases,
 } from '../pouchdb-internals/builtin-code.js';
 import {
+  INSTALLATION_KEY,
   isPouchConstructor,
   type PouchConstructor,
   type PouchInstance,
@@ -20,9 +21,6 @@ import type { Options } from '../public-types.js';
 import { createReplicateFunctions, type PluginFunctions } from './replicate-functions.js';
 
 const FUNCTION_NAMES = ['replicate', 'sync'] as const;
-
-/** The key of the {@link Installation} on PouchDB's prototype. All builds of the plugin share it. */
-const INSTALLATION_KEY = Symbol.for('pouchdb-fast-sync installation');
 
 /** PouchDB 7 has replaced `ajax` with `fetch`, on which the plugin's requests are built. */
 const MIN_POUCHDB_VERSION = 7;

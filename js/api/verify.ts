@@ -1,75 +1,50 @@
-// Implements `verify()`, which finds the exact difference between a local and a remote database.
+// Implements the exported `verify()`, which is given two databases instead of a replication.
 // index.ts documents it.
 import { Log } from '../core/log.js';
-import { StatsCollector } from '../core/stats.js';
 import { LocalDatabase } from '../databases/local/local-database.js';
-import { type OpenDatabase, withDatabase } from '../databases/open.js';
-import { isRemote } from '../databases/remote-database.js';
-import { compressionHooksOf } from '../extensions/compression/index.js';
-import {
-  assertLocal,
-  assertRemote,
-  assertValid,
-  scanPending,
-} from '../extensions/pending/find-pending.js';
-import { compareLeaves, type ComparisonParams } from '../extensions/pending/leaf-comparison.js';
-import { RemoteState } from '../extensions/pending/remote-state.js';
-import { hasWriteQuorum } from '../extensions/pending/write-quorum.js';
+import { assertLocal, assertRemote, assertValid } from '../extensions/pending/find-pending.js';
+import { findAppCode } from '../extensions/verify/app-code.js';
+import { compareDatabases } from '../extensions/verify/comparison.js';
+import { assertVerifyOptions } from '../extensions/verify/options.js';
+import { planRepair } from '../extensions/verify/repair-guard.js';
+import { rememberSetup, storeSetup } from '../extensions/verify/sync-setups.js';
 import {
   type DatabaseArgument,
   type DatabaseOptions,
-  detectBuild,
+  isPouchInstance,
   type PouchConstructor,
   type PouchInstance,
+  type ReplicateOptions,
 } from '../pouchdb-internals/members.js';
 import { normalizeOptions } from '../pouchdb-internals/replication-options.js';
-import type { VerifyOptions, VerifyResult } from '../public-types.js';
-import { ServerPair } from '../replication/server-pair.js';
-import { onAbort } from '../util/async.js';
-import { hasMethod, isRecord } from '../util/guards.js';
-import { callListener } from '../util/listeners.js';
-import { canonicalUrl, redactedUrl } from '../util/url.js';
-
-const NOT_REMOTE = 'verify: the second argument must be a remote database or its URL';
+import type { VerifyResult } from '../public-types.js';
+import { canonicalUrl } from '../util/url.js';
 
 export async function verify(
   db: unknown,
-  remote: unknown,
+  remoteArgument: unknown,
   options: unknown = {},
 ): Promise<VerifyResult> {
   assertLocal('verify', db);
-  assertRemote('verify', remote);
-  validateVerifyOptions(options);
-  const { signal = new AbortController().signal, repair, onProgress } = options;
+  assertRemote('verify', remoteArgument);
+  assertVerifyOptions(options);
+  const { signal, repair, onProgress } = options;
   const { plugin: pluginOptions = {}, copy, push, pull } = normalizeOptions(options);
   assertValid('verify', push);
   assertValid('verify', pull);
-  const PouchDB = db.constructor;
-  detectBuild(PouchDB);
+  const remote = openRemote(db.constructor, remoteArgument, copy);
 
-  const remotePouch = openRemote(PouchDB, remote, copy);
-  const log = new Log(pluginOptions.logger).child(`${redactedUrl(remotePouch)} verify`);
-  const openOptions = { stats: new StatsCollector(), log, pluginOptions };
-  const compareBothWays = async (database: OpenDatabase) => {
-    if (!isRemote(database)) throw new TypeError(NOT_REMOTE);
-    const remoteState = new RemoteState(new ServerPair(new LocalDatabase(db, log), database));
-    const params = { remoteState, pluginOptions, signal, repair, createHooks: compressionHooksOf };
-    return {
-      missingOnLocal: await findMissing(
-        { ...params, direction: 'pull', options: pull },
-        onProgress,
-      ),
-      // Local changes come last, so that the result includes the edits that were made in the
-      // meantime.
-      missingOnRemote: await findMissing(
-        { ...params, direction: 'push', options: push },
-        onProgress,
-      ),
-    };
-  };
-  return withDatabase(remotePouch, openOptions, (database) =>
-    rejectOnAbort(signal, () => compareBothWays(database)),
-  );
+  const isAppsRemote = remote === remoteArgument;
+  const plans = repair
+    ? await planRepair(new LocalDatabase(db, new Log(pluginOptions.logger)), remote, {
+        push: { options: push, isStated: isAppsRemote && Boolean(copy.push) },
+        pull: { options: pull, isStated: isAppsRemote && Boolean(copy.pull) },
+      })
+    : {
+        push: { options: push, ids: undefined, repair: false },
+        pull: { options: pull, ids: undefined, repair: false },
+      };
+  return compareDatabases({ db, remote, pluginOptions, plans, signal, onProgress });
 }
 
 function openRemote(
@@ -79,73 +54,34 @@ function openRemote(
 ): PouchInstance {
   if (typeof remote !== 'string') return remote;
   // Opening a name that is not a URL would create a local database.
-  if (!canonicalUrl(remote, { ...PouchDB.__defaults, ...options }).includes('://')) {
-    throw new TypeError(NOT_REMOTE);
-  }
-  return new PouchDB(remote, { ...options, skip_setup: true });
+  const isUrl = canonicalUrl(remote, { ...PouchDB.__defaults, ...options }).includes('://');
+  const opened = isUrl ? new PouchDB(remote, { ...options, skip_setup: true }) : undefined;
+  if (opened?._remote) return opened;
+  throw new TypeError('verify: the second argument must be a remote database or its URL');
 }
 
-/** Returns the sorted IDs of the documents with a leaf that the target lacks. */
-async function findMissing(
-  params: ComparisonParams,
-  onProgress: VerifyOptions['onProgress'],
-): Promise<string[]> {
-  const { direction, remoteState, repair, signal } = params;
-  const options = { ...params.options, style: 'all_docs' };
-  const isPush = direction === 'push';
-  if (isPush && (await remoteState.lacksQuorum())) await remoteState.resumeIfQuorum(signal);
-  const ids = new Set<string>();
-  let checked = 0;
-  const { isTruncated } = await compareLeaves({
-    ...params,
-    options,
-    onBatch({ changeCount, missing, pending }) {
-      for (const { id } of missing) ids.add(id);
-      checked += changeCount;
-      if (onProgress)
-        callListener(onProgress, undefined, [{ direction, checked, pending, missing: ids.size }]);
-    },
-  });
-  // Only some writes reveal a missing quorum, so any earlier response may have come from that node.
-  const mayLackQuorum = isPush && repair && (await remoteState.remote.isCouchDB());
-  if (mayLackQuorum && !(await hasWriteQuorum(remoteState.remote, signal)))
-    await remoteState.handleLostQuorum(0);
-  if (isTruncated || (isPush && (await remoteState.lacksQuorum()))) {
-    // The latest local changes were not compared, or only with a node that is cut off. Unless
-    // confirmed as uploaded, they count as missing.
-    const pending = await scanPending(remoteState.local, remoteState.remote.pouch, options, {
-      signal,
-    });
-    for (const id of pending.revsById.keys()) ids.add(id);
-  }
-  return Array.from(ids).sort();
-}
-
-/** @throws {TypeError} */
-function validateVerifyOptions(options: unknown): asserts options is VerifyOptions {
-  if (!isRecord(options)) throw new TypeError('verify: the options must be an object');
-  const { repair = false, onProgress, signal } = options;
-  if (typeof repair !== 'boolean') throw new TypeError('verify: "repair" must be true or false');
-  if (onProgress !== undefined && typeof onProgress !== 'function') {
-    throw new TypeError('verify: "onProgress" must be a function');
-  }
-  if (signal !== undefined && !hasMethod(signal, 'addEventListener')) {
-    throw new TypeError('verify: "signal" must be an AbortSignal');
-  }
-}
-
-/** Runs `task`, but rejects with the signal's reason as soon as it aborts. */
-function rejectOnAbort<T>(signal: AbortSignal, task: () => Promise<T>): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const removeListener = onAbort(signal, () => reject(abortReasonOf(signal)));
-    if (!signal.aborted) void task().then(resolve, reject).finally(removeListener);
-  });
-}
-
-/** React Native's signals have no `reason`. */
-function abortReasonOf(signal: AbortSignal): unknown {
-  if (signal.reason !== undefined) return signal.reason;
-  const error = new Error('The operation was aborted');
-  error.name = 'AbortError';
-  return error;
+/**
+ * Remembers one direction of a call with `fastSync: false`, which a repair has to match too.
+ *
+ * @param call.copy - The options with which PouchDB opens a URL.
+ */
+export function rememberBuiltinSetup(
+  [source, target]: [DatabaseArgument, DatabaseArgument],
+  options: ReplicateOptions,
+  { copy, isSync }: { copy: DatabaseOptions; isSync: boolean },
+): void {
+  const isPush = isPouchInstance(source) && !source._remote;
+  const [db, remote] = isPush ? [source, target] : [target, source];
+  if (!isPouchInstance(db) || db._remote) return;
+  if (!isPouchInstance(remote) && typeof remote !== 'string') return;
+  const remoteOptions = { ...db.constructor.__defaults, ...copy };
+  const url = canonicalUrl(remote, remoteOptions);
+  if (!url.includes('://')) return;
+  const direction = isPush ? 'push' : 'pull';
+  const appCode = findAppCode(
+    db,
+    isPouchInstance(remote) ? remote : { fetch: remoteOptions.fetch },
+  );
+  rememberSetup({ db, url, direction, options, appCode, isSync });
+  void storeSetup(new LocalDatabase(db, new Log()), url, direction);
 }

@@ -61,6 +61,10 @@ export interface PipelineOptions {
   hints?: DiffHints;
   /** Only compare the changes, without fetching any documents. */
   isDiffOnly?: boolean;
+  /** Sees each row before the app's filter, and may exclude it. */
+  selectRow?: (row: FeedRow) => boolean;
+  /** Whether `selectRow` needs the document of each row. */
+  includesDocs?: boolean;
   /** End with the feed, even if documents are still waiting. */
   skipsRetries?: boolean;
   /** Let other documents pass those with large files. The plain route ignores this. */
@@ -150,9 +154,11 @@ export class Pipeline {
     });
     const failureRun = new FailureRun();
     this.#batchParts = { context, stages, transfer: this.#transfer, failureRun, signal };
-    this.#filter = createChangeFilter(context.options, (error) =>
+    const filter = createChangeFilter(context.options, (error) =>
       context.log.warn('The filter threw; the change passes', error),
     );
+    const { selectRow } = options;
+    this.#filter = selectRow ? (row) => selectRow(row) && filter(row) : filter;
     this.#reader = this.#openFeed();
     this.#shortcuts = new DiffShortcuts(context, stages.diff, hints);
     this.#readFeed().catch((error: unknown) => this.stopReading(error));
@@ -240,7 +246,10 @@ export class Pipeline {
     const { context, since, isDiffOnly, feed } = this.#options;
     return context.source.openFeed({
       ...feed,
-      changesOptions: toChangesOptions(context.options),
+      changesOptions: {
+        ...toChangesOptions(context.options),
+        ...(this.#options.includesDocs && { include_docs: true }),
+      },
       since,
       // Without documents, small batches would only cost requests.
       batchSize: isDiffOnly && !context.hasBuiltinLimits ? undefined : batchSizeOf(context),

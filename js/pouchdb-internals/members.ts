@@ -346,6 +346,16 @@ export interface PouchConstructor extends Partial<ReplicateFunctions> {
   on(event: 'created', listener: (name: string) => void): void;
 }
 
+/** The key of the plugin's installation on PouchDB's prototype. All builds of the plugin share it. */
+export const INSTALLATION_KEY = Symbol.for('pouchdb-fast-sync installation');
+
+/** Returns PouchDB's own `replicate`, whether or not the plugin has replaced it. */
+export function getBuiltinReplicate(PouchDB: PouchConstructor): BuiltinReplicate | undefined {
+  const prototype: object & { [INSTALLATION_KEY]?: { builtin: ReplicateFunctions } } =
+    PouchDB.prototype;
+  return (prototype[INSTALLATION_KEY]?.builtin ?? PouchDB).replicate;
+}
+
 // Conversions from values that the app passes in
 
 export function isPouchConstructor(value: unknown): value is PouchConstructor {

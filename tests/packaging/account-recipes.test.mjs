@@ -191,6 +191,7 @@ async function openApp(t, { context, gateway, user }) {
       await page.locator('#name').fill(user.name);
       await submit('#password', password);
     },
+    pressButton,
     logOut: () => pressButton('#logout'),
     logOutKeepingNotes: () => pressButton('#keep-notes'),
   };
@@ -325,7 +326,40 @@ const APP_SCENARIOS = {
     await app.addNote('forbidden');
     await app.waitForText(/1 not uploaded/);
     await app.logOut();
-    await app.waitForText(/still logged in[^]*forbidden/);
+    await app.waitForText(/still logged in[^]*does not have these notes:\s+forbidden\s+Delete/);
+  },
+
+  async 'names a purged note at a logout, and deletes it without an upload'(t, fixture) {
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/up-to-date\n[^]*from the server/);
+    await app.addNote('from the device');
+    await waitFor(t, () => hasNote(fixture.database, 'from the device'));
+    await fixture.database.purge(['from-server']);
+    await app.logOut();
+    await app.waitForText(/does not have these notes:\s+from the server\s+Delete/);
+
+    await app.pressButton('#discard');
+    await app.waitForText(/^Name/);
+    assert.deepEqual(await app.page.evaluate('indexedDB.databases()'), []);
+    assert.equal(await hasNote(fixture.database, 'from the server'), false);
+  },
+
+  async 'shows the progress of a logout, which can be cancelled if the server hangs'(t, fixture) {
+    const app = await openApp(t, fixture);
+    await app.logIn();
+    await app.waitForText(/up-to-date\n[^]*from the server/);
+    // The last request of a repair checks the quorum.
+    fixture.gateway.route = ({ url }) => (url.includes('_bulk_docs') ? 'hold' : 'forward');
+    await app.logOut();
+    await waitFor(t, () => app.page.evaluate(`document.querySelector('#progress').value > 0`));
+    await app.pressButton('#cancel');
+    await app.waitForText(/still logged in[^]*from the server/);
+    assert.equal(await app.page.$('[inert]'), null);
+
+    fixture.gateway.route = () => 'forward';
+    await app.logOut();
+    await app.waitForText(/^Name/);
   },
 
   async 'accepts no note, and opens no new tab as the user, while the session ends'(t, fixture) {
@@ -455,6 +489,9 @@ async function openModules(t, fixture) {
       window.user = ${JSON.stringify(user)};
       window.account = app.openAccount(user.name);
       window.notes = account.notes;
+      // An ended sync is enough for a logout, and uploads nothing by itself.
+      account.sync = notes.sync(account.url);
+      account.sync.cancel();
       window.save = (_id) => app.write(() => notes.put({ _id }));
       await notes.info();`);
     return run;
@@ -587,6 +624,18 @@ const MODULE_SCENARIOS = {
     assert.equal(await fixture.getSessionName(), null);
     const downloads = fixture.gateway.requests.filter((line) => /_bulk_get|from-server/.test(line));
     assert.deepEqual(downloads, []);
+  },
+
+  async 'a logout and a resend keep to the filter of the sync'(_t, fixture) {
+    await fixture.logIn();
+    await fixture.run(`
+      await (account.sync = notes.sync(account.url, { push: { filter: ({ _id }) => _id !== 'private' } }));
+      await save('private');
+      await save('shared');`);
+    assert.deepEqual(await fixture.run('return app.resendDenied(account);'), []);
+    assert.deepEqual(await fixture.run('return app.logOut(account);'), []);
+    assert.equal(await fixture.isOnServer('shared'), true);
+    assert.equal(await fixture.isOnServer('private'), false);
   },
 
   async 'a logout keeps the database while offline'(_t, fixture) {

@@ -10,10 +10,11 @@ import { HookList, type Hooks } from '../../pipeline/hooks.js';
 import { Pipeline } from '../../pipeline/pipeline.js';
 import { createStages, type Stages } from '../../pipeline/stages.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
-import { unconfirmedLeaves } from '../../protocol/diff-result.js';
-import { revisionOf } from '../../protocol/revisions.js';
+import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.js';
+import { RevisionSet } from '../../protocol/revision-set.js';
+import { leavesOfAll, revisionOf, withLeaves } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
-import type { Change, RevisionRef, Seq } from '../../protocol/types.js';
+import type { Change, FeedRow, RevisionRef, Seq } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import { createChildController } from '../../util/async.js';
 import { selectUnsaved } from './never-pending.js';
@@ -33,6 +34,10 @@ export interface ComparisonParams {
   /** The options of a replication. Only its filter and its batch limits are used. */
   options: ReplicateOptions;
   pluginOptions: Options;
+  /** Only compare these documents, of those that pass the filter. */
+  ids?: ReadonlySet<string>;
+  /** For a push: sees each row with its document, before any filter. */
+  onRow?: (row: FeedRow) => void;
   /** For a push: only compare the changes after `from` and up to `to`. */
   range?: { from: number; to: number };
   /** For a push: a revision up to this sequence that the server lacks counts as denied. */
@@ -41,12 +46,29 @@ export interface ComparisonParams {
   repair?: boolean;
   /** Returns further hooks for that transfer. */
   createHooks?: (context: Omit<TransferContext, 'hooks'>) => Hooks;
-  onBatch?: (batch: {
-    changeCount: number;
-    missing: RevisionRef[];
-    pending: number | null;
-  }) => void;
+  /** Receives changes with only their missing leaves, and returns those that must not be repaired. */
+  findWithheld?: (missing: Change[]) => Promise<Withheld[]>;
+  onBatch?: (batch: ComparedBatch) => Promise<void>;
   signal: AbortSignal;
+}
+
+export interface Withheld {
+  id: string;
+  /** The server has confirmed the document earlier. It does not become a pending upload again. */
+  wasConfirmed?: boolean;
+  /** The document is deleted, and the target has nothing left of it. It does not count as missing. */
+  isGone?: boolean;
+}
+
+export interface ComparedBatch {
+  changes: Change[];
+  /** The leaves that the target had before any repair. */
+  present: RevisionRef[];
+  /** The leaves that the target still lacks. For a push, only those that are unsaved work. */
+  missing: RevisionRef[];
+  withheldIds: Set<string>;
+  /** The number of changes after this batch, if the source reports it. */
+  pending: number | null;
 }
 
 export interface ComparisonResult {
@@ -72,7 +94,7 @@ class LeafComparison {
   readonly #tracker: PushTracker | undefined;
 
   constructor(params: ComparisonParams) {
-    const { remoteState, pluginOptions, range, repair, signal } = params;
+    const { remoteState, pluginOptions, ids, onRow, range, repair, signal } = params;
     const { local, remote } = remoteState;
     const isPush = params.direction === 'push';
     const settings = {
@@ -99,6 +121,11 @@ class LeafComparison {
       stages: this.#stages,
       since,
       isDiffOnly: !repair,
+      includesDocs: onRow !== undefined,
+      selectRow(row) {
+        onRow?.(row);
+        return ids?.has(row.id) ?? true;
+      },
       // Revisions that are still missing are reported to `onBatch`.
       skipsRetries: true,
       feed: { maxTailReads: isPush ? MAX_TAIL_READS : Infinity },
@@ -107,10 +134,10 @@ class LeafComparison {
   }
 
   async run(): Promise<ComparisonResult> {
-    const { range, remoteState, onBatch } = this.#params;
-    // Once another tab may have written at earlier sequences, this pass cannot advance the
-    // watermark.
-    let canAdvance = (await remoteState.local.stableSeq(0)) !== undefined;
+    const { ids, range, remoteState, onBatch } = this.#params;
+    // This pass cannot advance the watermark if it leaves out documents, or once another tab may
+    // have written at earlier sequences.
+    let canAdvance = !ids && (await remoteState.local.stableSeq(0)) !== undefined;
     while (true) {
       const batch = await this.#pipeline.nextBatch();
       const { page } = batch;
@@ -121,32 +148,53 @@ class LeafComparison {
       const stableSeq = this.#tracker && (await remoteState.local.stableSeq(lastSeq));
       canAdvance &&= stableSeq !== undefined;
 
-      const missing = await this.#compareBatch(batch, changes, canAdvance ? stableSeq : undefined);
-      onBatch?.({ changeCount: changes.length, missing, pending: page.isEnd ? 0 : page.pending });
+      const found = await this.#compareBatch(batch, changes, canAdvance ? stableSeq : undefined);
+      await onBatch?.({ ...found, changes, pending: page.isEnd ? 0 : page.pending });
       if (page.isEnd || lastSeq === range?.to) return { isTruncated: page.isTruncated ?? false };
       await batch.finish();
     }
   }
 
-  /** Returns the leaves that the target lacks. For a push, only those that are unsaved work. */
   async #compareBatch(
     batch: Batch,
     changes: Change[],
     stableSeq: Seq | undefined,
-  ): Promise<RevisionRef[]> {
-    const { remoteState, deniedUpToSeq = 0 } = this.#params;
+  ): Promise<Pick<ComparedBatch, 'present' | 'missing' | 'withheldIds'>> {
+    const { deniedUpToSeq = 0, repair } = this.#params;
     const diff = await batch.diff();
-    await this.#tracker?.recordDiff(changes, diff);
+    const lacking = new RevisionSet(unconfirmedLeaves(changes, diff));
+    const present = leavesOfAll(changes).filter((leaf) => !lacking.has(leaf));
+    const withheld = await this.#findWithheld(changes, diff);
+    const withheldIds = idsOf(withheld);
+    const goneIds = idsOf(withheld.filter(({ isGone }) => isGone));
+    const settledIds = idsOf(withheld.filter(({ isGone, wasConfirmed }) => isGone || wasConfirmed));
+    const unsettled = changes.filter(({ id }) => !settledIds.has(id));
+    await this.#tracker?.recordDiff(unsettled, diff);
     await this.#tracker?.advance(changes, stableSeq);
-    const unconfirmedIds = new Set(unconfirmedLeaves(changes, diff).map(({ id }) => id));
-    if (unconfirmedIds.size === 0) return [];
+    if (lacking.isEmpty) return { present, missing: [], withheldIds };
     const passed = changes.filter(({ seq }) => seqNumber(seq) <= deniedUpToSeq);
     await this.#tracker?.recordDenied(unconfirmedLeaves(passed, diff));
-    if (this.#params.repair) await transferMissing(batch, this.#tracker);
+    if (repair) await transferMissing(batch, withheldIds, this.#tracker);
+    const unconfirmed = changes.filter(({ id }) => lacking.hasDocument(id) && !goneIds.has(id));
+    const missing = await this.#compareAgain(unconfirmed);
+    return { present, missing, withheldIds };
+  }
 
-    // Repeat the diff even without a repair. A running sync may have uploaded some of these
-    // revisions just before they were recorded as missing.
-    const unconfirmed = changes.filter(({ id }) => unconfirmedIds.has(id));
+  async #findWithheld(changes: Change[], { missing }: DiffResult): Promise<Withheld[]> {
+    const { findWithheld } = this.#params;
+    if (!findWithheld || missing.isEmpty) return [];
+    const lacking = changes.filter(({ id }) => missing.hasDocument(id));
+    return findWithheld(
+      lacking.map((change) => withLeaves(change, missing.revisionsOf(change.id))),
+    );
+  }
+
+  /**
+   * This is needed even without a repair. A running sync may have uploaded some revisions just
+   * before they were recorded as missing.
+   */
+  async #compareAgain(unconfirmed: Change[]): Promise<RevisionRef[]> {
+    const { remoteState } = this.#params;
     const secondDiff = await this.#stages.diff(unconfirmed, this.#params.signal);
     const missing = unconfirmedLeaves(unconfirmed, secondDiff);
     if (!this.#tracker) return this.#withoutLocalAncestors(missing);
@@ -164,8 +212,17 @@ class LeafComparison {
   }
 }
 
-function transferMissing(batch: Batch, tracker: PushTracker | undefined): Promise<void> {
-  return batch.transfer(async (docs) => {
+function idsOf(docs: Withheld[]): Set<string> {
+  return new Set(docs.map(({ id }) => id));
+}
+
+function transferMissing(
+  batch: Batch,
+  withheldIds: Set<string>,
+  tracker: PushTracker | undefined,
+): Promise<void> {
+  return batch.transfer(async (fetched) => {
+    const docs = fetched.filter(({ _id }) => !withheldIds.has(_id));
     if (docs.length === 0) return;
     const { fatalError, results } = await batch.write(docs);
     await tracker?.recordDenied(deniedRevisions(docs.map(revisionOf), results));

@@ -74,6 +74,10 @@ export class UploadRecordView {
     return this.#missing.has(leaf);
   }
 
+  isDenied(_leaf: RevisionRef): boolean {
+    return false;
+  }
+
   /** @param seq - The sequence of the leaf's row in the local feed. */
   isOnServer(leaf: RevisionRef, seq: Seq): boolean {
     if (this.isRecordedMissing(leaf)) return false;

@@ -20,7 +20,15 @@ const { builtin, withWasm } = getPouchVariants(9);
 
 const VERIFY_VARIANTS = { withWasm: verify, withoutWasm: verifyWithoutWasm };
 const TEST_OPTIONS = { timeout: 180_000 };
-const NOTHING_MISSING = { missingOnLocal: [], missingOnRemote: [] };
+const NOTHING_MISSING = {
+  missingOnLocal: [],
+  missingOnRemote: [],
+  possiblyPurged: [],
+  differentAttachments: [],
+};
+
+/** With a remote database, these options repair even if the plugin has seen no sync. */
+const UNFILTERED_REPAIR = { repair: true, push: {}, pull: {} };
 
 for (const [variant, runVerify] of Object.entries(VERIFY_VARIANTS)) {
   test(
@@ -45,13 +53,14 @@ for (const [variant, runVerify] of Object.entries(VERIFY_VARIANTS)) {
       couch.clearLog();
 
       assert.deepEqual(await runVerify(db, url), {
+        ...NOTHING_MISSING,
         missingOnLocal: ['conflict', 'constructor', 'server-doc'],
         missingOnRemote: ['conflict', 'local-doc'],
       });
       assert.equal(couch.countRequests(/_bulk_get|_bulk_docs|_local/), 0);
       assert.deepEqual((await pendingUploads(db, url)).sort(), ['conflict', 'local-doc']);
 
-      assert.deepEqual(await runVerify(db, url, { repair: true }), NOTHING_MISSING);
+      assert.deepEqual(await runVerify(db, new builtin(url), UNFILTERED_REPAIR), NOTHING_MISSING);
       assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
       assert.deepEqual(await pendingUploads(db, url), []);
     },
@@ -67,7 +76,8 @@ for (const [variant, runVerify] of Object.entries(VERIFY_VARIANTS)) {
       const db = createLocalDb(t, withWasm);
       await db.bulkDocs([{ _id: 'rejected', bad: true }, { _id: 'accepted' }]);
 
-      assert.deepEqual(await runVerify(db, url, { repair: true }), {
+      assert.deepEqual(await runVerify(db, new withWasm(url), UNFILTERED_REPAIR), {
+        ...NOTHING_MISSING,
         missingOnLocal: ['note-00001'],
         missingOnRemote: ['rejected'],
       });
@@ -75,7 +85,7 @@ for (const [variant, runVerify] of Object.entries(VERIFY_VARIANTS)) {
       // The repair succeeds once both causes are removed.
       database.isShardBusy = null;
       database.put({ _id: validation.id, _rev: validation.rev, _deleted: true });
-      assert.deepEqual(await runVerify(db, url, { repair: true }), NOTHING_MISSING);
+      assert.deepEqual(await runVerify(db, new withWasm(url), UNFILTERED_REPAIR), NOTHING_MISSING);
     },
   );
 }
@@ -90,6 +100,7 @@ test(
 
     const selector = { shared: true };
     assert.deepEqual(await verify(db, url, { selector }), {
+      ...NOTHING_MISSING,
       missingOnLocal: ['a'],
       missingOnRemote: ['c'],
     });
@@ -99,6 +110,7 @@ test(
       push: { filter: (doc) => !doc.shared },
     };
     assert.deepEqual(await verify(db, url, perDirectionFilters), {
+      ...NOTHING_MISSING,
       missingOnLocal: ['b'],
       missingOnRemote: ['d'],
     });
@@ -126,7 +138,11 @@ test('verify() does not report a compacted ancestor as missing', TEST_OPTIONS, a
   await db.sync(url);
   await db.put(await db.get('note'));
 
-  assert.deepEqual(await verify(db, url), { missingOnLocal: [], missingOnRemote: ['note'] });
+  assert.deepEqual(await verify(db, url), {
+    ...NOTHING_MISSING,
+    missingOnLocal: [],
+    missingOnRemote: ['note'],
+  });
 });
 
 test('verify() rejects if its signal is aborted', TEST_OPTIONS, async (t) => {
@@ -162,7 +178,7 @@ test(
     // @ts-expect-error The type is wrong on purpose.
     await assert.rejects(verify(db, url, { repair: 'yes' }), TypeError);
 
-    await assert.rejects(verify(db, `${url}-typo`, { repair: true }), { status: 404 });
+    await assert.rejects(verify(db, `${url}-typo`), { status: 404 });
     assert.ok(!couch.databases.has('db-typo'));
 
     await couch.stop();
@@ -205,7 +221,10 @@ test(
       return page;
     };
 
-    const { missingOnRemote } = await verify(db, url, { repair: true, signal: t.signal });
+    const { missingOnRemote } = await verify(db, new withWasm(url), {
+      ...UNFILTERED_REPAIR,
+      signal: t.signal,
+    });
 
     assert.deepEqual(missingOnRemote, ['draft']);
   },

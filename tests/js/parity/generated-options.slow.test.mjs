@@ -230,7 +230,7 @@ test('pendingUploads() and verify() list the documents that the built-in sync th
     const [pending, missing] = expectations;
     const uploaded = outcome.serverIds.filter((id) => id.startsWith('local-'));
     const downloaded = outcome.localIds.filter((id) => id.startsWith('server-'));
-    assert.deepEqual(missing, { missingOnLocal: downloaded, missingOnRemote: uploaded });
+    assert.deepEqual([missing.missingOnLocal, missing.missingOnRemote], [downloaded, uploaded]);
     assert.deepEqual(pending.filter((id) => id !== '_design/app').sort(), uploaded);
   });
   await fc.assert(property, propertySettings(50));

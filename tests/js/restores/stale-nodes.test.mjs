@@ -216,13 +216,14 @@ for (const [description, prepare] of Object.entries(LOGOUTS_DURING_PARTITION)) {
     await db.put({ _id: 'single-copy' });
     await prepare(device);
 
-    const during = await verify(db, url, { repair: true });
+    const repair = () => verify(db, new withWasm(url), { repair: true, push: {}, pull: {} });
+    const during = await repair();
     assert.ok(during.missingOnRemote.includes('single-copy'));
     if (hasExtensions) assert.ok((await listPending()).includes('single-copy'));
 
     database.onRequest = null;
     database.staleNode = null;
-    assert.deepEqual((await verify(db, url, { repair: true })).missingOnRemote, []);
+    assert.deepEqual((await repair()).missingOnRemote, []);
     await assertPending(db, url, []);
     assert.ok(!database.localDocs.has('_local/fast-sync-quorum'));
   });

@@ -447,7 +447,7 @@ export class Device {
     this.#requestRules.recordAttempt();
     try {
       await oracle.checkVerify(
-        () => withTimeout(plugin.verify(db, remote, { repair })),
+        () => withTimeout(plugin.verify(db, remote, { repair, push: {}, pull: {} })),
         conditions,
       );
     } catch (error) {

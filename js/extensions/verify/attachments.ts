@@ -1,0 +1,66 @@
+// Finds revisions that the server has too, but with other attachments.
+//
+// PouchDB derives a revision from the document's JSON, in which every `Blob` is `{}`. So two devices
+// that attach different photos under one name get the same revision, and only the first is uploaded.
+import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { findUnreadable, readAttachment } from '../../databases/common/attachments.js';
+import type { Downloader } from '../../databases/common/downloader.js';
+import type { LocalDatabase } from '../../databases/local/local-database.js';
+import { forEachPart } from '../../pipeline/transfer.js';
+import { decodeBase64 } from '../../platform/binary.js';
+import { computeDigest } from '../../platform/md5.js';
+import { docsOf } from '../../protocol/bulk-get-results.js';
+import { attachmentsOf, revisionKey, revisionOf } from '../../protocol/revisions.js';
+import type { Doc, RevisionRef } from '../../protocol/types.js';
+import { isString } from '../../util/guards.js';
+
+/**
+ * Returns the IDs of the documents with an attachment that the server cannot deliver.
+ *
+ * @param downloader - Reads from the server as a pull does, through the app's wrappers. It only
+ *   downloads an attachment if the local database has none with the same digest.
+ * @param leaves - Local leaves whose revisions the server has.
+ */
+export async function findDifferentAttachments(
+  local: LocalDatabase,
+  downloader: Downloader,
+  leaves: RevisionRef[],
+): Promise<string[]> {
+  const ids: string[] = [];
+  for (let start = 0; start < leaves.length; start += BUILTIN_BATCH_SIZE) {
+    const results = await local.readRevisions(leaves.slice(start, start + BUILTIN_BATCH_SIZE));
+    const docs = results.flatMap((result) => docsOf(result.docs)).filter(hasAttachments);
+    if (docs.length === 0) continue;
+    const docsByRevision = new Map(docs.map((doc) => [revisionKey(revisionOf(doc)), doc]));
+    const job = downloader.enqueue(docs.map(revisionOf));
+    await forEachPart(job, { waitsForAll: false }, async ({ docs: copies, undelivered }) => {
+      // A revision that is missing, or comes as a descendant, was replaced by a later edit.
+      for (const { reason, revision } of undelivered)
+        if (reason === 'failed') ids.push(revision.id);
+      for (const copy of copies) {
+        const doc = docsByRevision.get(revisionKey(revisionOf(copy)));
+        if (doc && !(await hasAllAttachments(copy, doc, local))) ids.push(doc._id);
+      }
+    });
+  }
+  return ids;
+}
+
+function hasAttachments(doc: Doc): boolean {
+  return attachmentsOf(doc).length > 0;
+}
+
+async function hasAllAttachments(copy: Doc, doc: Doc, local: LocalDatabase): Promise<boolean> {
+  for (const [name, stub] of attachmentsOf(doc)) {
+    const { digest, data } = copy._attachments?.[name] ?? {};
+    if (digest !== undefined && digest === stub.digest) continue;
+    // Only the server has this one.
+    if ((await findUnreadable(local, [doc])).includes(stub)) continue;
+    if (data === undefined) return false;
+    // Either digest may be that of compressed or encrypted bytes.
+    const ownDigest = await computeDigest(await readAttachment(local.pouch, doc, name));
+    if (ownDigest !== (await computeDigest(isString(data) ? decodeBase64(data) : data)))
+      return false;
+  }
+  return true;
+}

@@ -1,0 +1,73 @@
+// Adds `fastSync.verify()` to a replication, and remembers its setup for the exported `verify()`.
+import { normalizeOptions } from '../../pouchdb-internals/replication-options.js';
+import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
+import type { VerifyResult } from '../../public-types.js';
+import type { Call, CallDirection, Extension } from '../../replication/extension.js';
+import { canonicalUrl } from '../../util/url.js';
+import { assertValid } from '../pending/find-pending.js';
+import { findAppCode } from './app-code.js';
+import { compareDatabases, type DirectionPlan } from './comparison.js';
+import { assertVerifyOptions } from './options.js';
+import { type Direction, filterOf, rememberSetup, storeSetup } from './sync-setups.js';
+
+export const verification: Extension = {
+  describe(call) {
+    for (const direction of call.directions) remember(call, direction);
+    return { verify: (options: unknown = {}) => verifyCall(call, options) };
+  },
+  attach({ call, direction, pair }) {
+    if (!pair) return undefined;
+    const url = canonicalUrl(pair.remote.pouch);
+    const update = () => {
+      remember(call, direction);
+      void storeSetup(pair.local, url, nameOf(direction));
+    };
+    update();
+    // The app may add a wrapper at any time.
+    return { beforeWrite: update };
+  },
+};
+
+function nameOf({ target }: CallDirection): Direction {
+  return target._remote ? 'push' : 'pull';
+}
+
+/** Returns `undefined` unless exactly one of the databases is remote. */
+function databasesOf({ source, target }: CallDirection) {
+  const [db, remote] = source._remote ? [target, source] : [source, target];
+  return remote._remote && !db._remote ? { db, remote } : undefined;
+}
+
+function remember(call: Call, direction: CallDirection): void {
+  const { db, remote } = databasesOf(direction) ?? {};
+  if (!db || !remote) return;
+  rememberSetup({
+    db,
+    url: canonicalUrl(remote),
+    direction: nameOf(direction),
+    options: direction.options,
+    appCode: findAppCode(db, remote, call.pluginOptions),
+    isSync: call.directions.length > 1,
+  });
+}
+
+async function verifyCall(call: Call, options: unknown): Promise<VerifyResult> {
+  const databases = databasesOf(call.directions[0]);
+  if (!databases)
+    throw new TypeError('verify: the replication needs a local and a remote database');
+  assertVerifyOptions(options);
+  const { repair = false, signal, onProgress } = options;
+  const requested = normalizeOptions(options);
+
+  const plan = (name: Direction): DirectionPlan => {
+    assertValid('verify', requested[name]);
+    const { doc_ids: ids, ...others } = requested[name];
+    if (filterOf(others) !== UNFILTERED_SCOPE)
+      throw new TypeError('verify: the replication has its own filter, so only pass "doc_ids"');
+    const own = call.directions.find((direction) => nameOf(direction) === name);
+    return { options: own?.options ?? {}, ids, repair: repair && own !== undefined };
+  };
+  const plans = { push: plan('push'), pull: plan('pull') };
+  const { pluginOptions } = call;
+  return compareDatabases({ ...databases, pluginOptions, plans, signal, onProgress });
+}

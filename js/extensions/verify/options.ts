@@ -1,0 +1,16 @@
+// Validates the options that both forms of `verify()` have.
+import type { VerifyOptions } from '../../public-types.js';
+import { hasMethod, isRecord } from '../../util/guards.js';
+
+/** @throws {TypeError} */
+export function assertVerifyOptions(options: unknown): asserts options is VerifyOptions {
+  if (!isRecord(options)) throw new TypeError('verify: the options must be an object');
+  const { repair = false, onProgress, signal } = options;
+  if (typeof repair !== 'boolean') throw new TypeError('verify: "repair" must be true or false');
+  if (onProgress !== undefined && typeof onProgress !== 'function') {
+    throw new TypeError('verify: "onProgress" must be a function');
+  }
+  if (signal !== undefined && !hasMethod(signal, 'addEventListener')) {
+    throw new TypeError('verify: "signal" must be an AbortSignal');
+  }
+}

@@ -1,0 +1,119 @@
+// Finds the documents that a database may lack because they were purged there. A purge leaves no
+// trace of its documents on a server, so a repair cannot tell it from a loss, and leaves them alone.
+import { hasStatus } from '../../core/errors.js';
+import type { CheckpointDatabase } from '../../databases/checkpoint-database.js';
+import type { LocalDatabase } from '../../databases/local/local-database.js';
+import { readLocalDoc } from '../../databases/local/plugin-docs.js';
+import { getBuiltinReplicate, type ReplicateOptions } from '../../pouchdb-internals/members.js';
+import { computeReplicationId } from '../../pouchdb-internals/replication-id.js';
+import { purgeCountOf } from '../../protocol/database-info.js';
+import { isDeletion } from '../../protocol/revisions.js';
+import { scopeOf } from '../../protocol/scope.js';
+import { seqNumber } from '../../protocol/sequences.js';
+import type { Change, DocLeaves } from '../../protocol/types.js';
+import { getNumber, getString, isArray } from '../../util/guards.js';
+import type { Withheld } from '../pending/leaf-comparison.js';
+import { UploadRecordView } from '../pending/record-view.js';
+import type { RemoteState } from '../pending/remote-state.js';
+
+/** @param missing - Changes with only the leaves that the target lacks. */
+export type PurgeFinder = (missing: Change[]) => Promise<Withheld[]>;
+
+/**
+ * On a server with purges, any document may have been purged, unless one of its missing leaves has
+ * never been there: the server has denied it, or the app's push has yet to send it.
+ *
+ * Call this before the comparison changes the upload records.
+ */
+export async function createServerPurgeFinder(
+  remoteState: RemoteState,
+  pushOptions: ReplicateOptions,
+  signal: AbortSignal,
+): Promise<PurgeFinder> {
+  const { remote } = remoteState;
+  const recordStore = await remoteState.recordStore();
+  const records = await new UploadRecordView(recordStore, scopeOf(pushOptions)).load();
+  let readingPushedSeq: Promise<number> | undefined;
+  return async (missing) => {
+    remote.forgetInfo?.();
+    const info = await remote.optionalInfo().catch(remote.log.ignoreFailureOf('Counting purges'));
+    if (info && purgeCountOf(info) === 0) return [];
+    const pushedSeq = await (readingPushedSeq ??= readPushedSeq(remoteState, pushOptions));
+    const unconfirmedOf = ({ leaves, seq }: Change) =>
+      leaves.filter((leaf) => !records.isOnServer(leaf, seq));
+    const isNew = (change: Change) =>
+      unconfirmedOf(change).some(
+        (leaf) => seqNumber(change.seq) > pushedSeq || records.isDenied(leaf),
+      );
+    const suspects = missing.filter((change) => !isNew(change));
+    const goneIds = await findUnknown(remoteState, suspects.filter(isDeletion), signal);
+    return suspects.map((change) => ({
+      id: change.id,
+      wasConfirmed: unconfirmedOf(change).length === 0,
+      isGone: goneIds.has(change.id),
+    }));
+  };
+}
+
+/** PouchDB lists its latest purges in a document, and counts them from 0. */
+export function createLocalPurgeFinder(local: LocalDatabase): PurgeFinder {
+  return async (missing) => {
+    const doc = await readLocalDoc(local, '_local/purges');
+    const purges = isArray(doc.purges) ? doc.purges : [];
+    const isComplete = purges.length > (getNumber(doc, 'purgeSeq') ?? -1);
+    const ids = new Set(purges.map((purge) => getString(purge, 'docId')));
+    return missing.filter(({ id }) => !isComplete || ids.has(id)).map(({ id }) => ({ id }));
+  };
+}
+
+/** Returns the IDs of the documents of which the server has no revision at all. */
+async function findUnknown(
+  { local, remote }: RemoteState,
+  changes: Change[],
+  signal: AbortSignal,
+): Promise<Set<string>> {
+  const rows: DocLeaves[] = [];
+  for (const { id } of changes) {
+    const tree = await local.readRevisionTree(id);
+    rows.push({ id, leaves: Array.from(tree.keys(), (rev) => ({ id, rev })) });
+  }
+  if (rows.length === 0) return new Set();
+  const { missing } = await remote.createDiff()(rows, signal);
+  const unknown = rows.filter(({ leaves }) => leaves.every((revision) => missing.has(revision)));
+  return new Set(unknown.map(({ id }) => id));
+}
+
+/** Returns the local sequence of the push's checkpoint, or of that without a filter if it is later. */
+async function readPushedSeq(
+  { local, remote }: RemoteState,
+  pushOptions: ReplicateOptions,
+): Promise<number> {
+  const PouchDB = local.pouch.constructor;
+  const builtinReplicate = getBuiltinReplicate(PouchDB);
+  if (!builtinReplicate) return 0;
+  const pair = {
+    PouchDB,
+    builtinReplicate,
+    sourceId: await local.id(),
+    targetId: await remote.id(),
+  };
+  let pushedSeq = 0;
+  for (const options of [pushOptions, {}]) {
+    const id = await computeReplicationId({ ...pair, options });
+    const seq = (await readCheckpointSeq(local, id)) ?? (await readCheckpointSeq(remote, id));
+    pushedSeq = Math.max(pushedSeq, seq ?? 0);
+  }
+  return pushedSeq;
+}
+
+async function readCheckpointSeq(
+  database: CheckpointDatabase,
+  id: string,
+): Promise<number | undefined> {
+  try {
+    return getNumber(await database.getCheckpoint(id), 'last_seq');
+  } catch (error) {
+    if (hasStatus(error, 404)) return undefined;
+    throw error;
+  }
+}
