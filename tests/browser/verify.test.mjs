@@ -38,11 +38,12 @@ inEachBrowser((browser) => {
     await tab.call('purge', 'plugin', 'purged');
     database.put({ _id: 'new' });
 
-    const { missingOnLocal, possiblyPurged } = await tab.call('verify', 'plugin', url, REPAIR);
-    assert.deepEqual([missingOnLocal, possiblyPurged], [['purged'], ['purged']]);
-    assert.deepEqual([...(await tab.snapshot('plugin')).docs.keys()], ['new']);
+    for (const options of [REPAIR, {}]) {
+      const { missingOnLocal, possiblyPurged } = await tab.call('verify', 'plugin', url, options);
+      assert.deepEqual([missingOnLocal, possiblyPurged], [['purged'], ['purged']]);
+    }
 
     await tab.call('verify', 'plugin', url, { ...REPAIR, doc_ids: ['purged'] });
-    assert.deepEqual([...(await tab.snapshot('plugin')).docs.keys()].sort(), ['new', 'purged']);
+    assert.deepEqual((await tab.call('verify', 'plugin', url, {})).missingOnLocal, []);
   });
 });

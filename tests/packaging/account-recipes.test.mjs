@@ -346,10 +346,13 @@ const APP_SCENARIOS = {
   },
 
   async 'shows the progress of a logout, which can be cancelled if the server hangs'(t, fixture) {
+    const owner = { names: [fixture.user.name] };
+    await fixture.database.request('PUT', '/_security', { admins: owner, members: owner });
     const app = await openApp(t, fixture);
     await app.logIn();
     await app.waitForText(/up-to-date\n[^]*from the server/);
-    // The last request of a repair checks the quorum.
+    await waitFor(t, async () => (await fixture.database.request('GET', '')).doc_count === 2);
+    // The server has the index too, so the only write is the last request, which checks the quorum.
     fixture.gateway.route = ({ url }) => (url.includes('_bulk_docs') ? 'hold' : 'forward');
     await app.logOut();
     await waitFor(t, () => app.page.evaluate(`document.querySelector('#progress').value > 0`));
