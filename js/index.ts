@@ -217,10 +217,10 @@ export async function verify(
 
 /**
  * Finds out why a page cannot reach a server. A browser does not say whether the server is down or
- * its CORS settings are wrong, but one to three small requests reveal it. They never make the
+ * its CORS settings are wrong, but a few small requests reveal it. They never make the
  * browser ask for a password. It works without installing the plugin.
  *
- * Up to two of them lack the credentials, unless the server accepts `options.headers`. A firewall
+ * Up to four of them lack the credentials, unless the server accepts `options.headers`. A firewall
  * may count those as failed logins, so call this to check a setup, and not after every error.
  *
  * @param url - The URL of the database, without credentials.

@@ -694,7 +694,7 @@ export interface UnreachableReason {
    *   error page can look the same.
    * - `fast_sync_blocked`: the browser does not let the page connect, because of its
    *   Content-Security-Policy, or because the page uses https and the server does not.
-   * - `fast_sync_network`: there was no response.
+   * - `fast_sync_network`: there was no response, or a proxy responded with a status of 500 or more.
    */
   code: 'fast_sync_cors' | 'fast_sync_blocked' | 'fast_sync_network';
   /** What is wrong and how to fix it, for the person who runs the app or the server. */

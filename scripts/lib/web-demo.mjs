@@ -54,6 +54,8 @@ export async function buildWebDemo() {
   for (const { path, contents } of outputFiles) writeFileIfChanged(path, contents);
 
   const outputPaths = new Set(outputFiles.map(({ path }) => path));
-  const stalePaths = listFiles([OUTPUT_DIR]).filter((path) => !outputPaths.has(path));
+  // A build in another process may be about to rename its temporary files.
+  const isStale = (/** @type {string} */ path) => !outputPaths.has(path) && !path.endsWith('.tmp');
+  const stalePaths = listFiles([OUTPUT_DIR]).filter(isStale);
   for (const path of stalePaths) rmSync(path, { force: true });
 }
