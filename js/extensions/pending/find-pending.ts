@@ -17,9 +17,10 @@ import type { RevisionRef } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { canonicalUrl } from '../../util/url.js';
 import { selectUnsaved } from './never-pending.js';
-import { readAllChanges } from './read-changes.js';
+import { findStableSeq, readAllChanges } from './read-changes.js';
 import { UploadRecordView } from './record-view.js';
 import { findRecordStore } from './remote-state.js';
+import { waitForComparisons } from './running-comparisons.js';
 
 /**
  * After this many confirmed changes, advancing the watermark is cheaper than reading them again.
@@ -50,8 +51,6 @@ interface ScanOptions {
   signal?: AbortSignal;
   /** That of an earlier scan with the same filter. */
   resumePoint?: ResumePoint | undefined;
-  /** Leaves out the changes up to this sequence, unless they are recorded as missing. */
-  minSeq?: number;
 }
 
 interface PendingChange {
@@ -91,6 +90,7 @@ async function listPending(
   remote: DatabaseArgument,
   pushOptions: ReplicateOptions,
 ): Promise<string[]> {
+  await waitForComparisons(db);
   const { revsById } = await scanPending(new LocalDatabase(db, new Log()), remote, pushOptions);
   return Array.from(revsById.keys());
 }
@@ -118,18 +118,17 @@ export async function scanPending(
   local: LocalDatabase,
   remote: DatabaseArgument,
   pushOptions: ReplicateOptions,
-  { signal, resumePoint, minSeq = 0 }: ScanOptions = {},
+  { signal, resumePoint }: ScanOptions = {},
 ): Promise<PendingScan> {
   const scope = scopeOf(pushOptions);
   const recordStore = await findRecordStore(local, remote);
   // Remove obsolete missing revisions first, so that the scan finds the leaves that replaced them.
-  await recordStore?.removeObsolete();
+  const knownLeaves = await recordStore?.removeObsolete();
   const records = await new UploadRecordView(recordStore, scope).load();
   const { watermark, epoch, fingerprint } = records;
   const startSeq = await findStableSeq(local);
   const mayResume = startSeq !== undefined && resumePoint?.fingerprint === fingerprint;
-  const since = Math.max(watermark, minSeq, mayResume ? resumePoint.seq : 0);
-  const isPartial = minSeq > watermark;
+  const since = Math.max(watermark, mayResume ? resumePoint.seq : 0);
 
   const pending = new Map<string, PendingChange>();
   const addIfPending = (id: string, seq: number, allLeaves: readonly RevisionRef[]) => {
@@ -160,7 +159,7 @@ export async function scanPending(
   const wereRecordsReplaced = recordStore
     ? records.epoch !== epoch
     : (await findRecordStore(local, remote)) !== undefined;
-  if (wereRecordsReplaced) return scanPending(local, remote, pushOptions, { signal, minSeq });
+  if (wereRecordsReplaced) return scanPending(local, remote, pushOptions, { signal });
 
   const revsById = new Map<string, string[]>();
   // These may have been recorded for another scope.
@@ -177,20 +176,13 @@ export async function scanPending(
   }
   if (recordStore) {
     const missing = [...missingLeaves, ...records.missing];
-    for (const { id, rev } of await selectUnsaved(local, recordStore, missing))
+    for (const { id, rev } of await selectUnsaved(local, recordStore, missing, knownLeaves))
       revsById.set(id, [...(revsById.get(id) ?? []), rev]);
   }
-  if (isPartial) return { revsById, lastUnprocessedSeq, resumePoint: undefined };
   // With per-tab sequences, another tab may still write before `confirmedSeq`.
   const shouldCompact =
     confirmedSeq - watermark >= MIN_CHANGES_TO_COMPACT && !local.hasPerTabSequences;
   if (shouldCompact) await recordStore?.compact(scope, confirmedSeq, epoch);
   const nextPoint = startSeq === undefined ? undefined : { seq: startSeq, fingerprint, pending };
   return { revsById, lastUnprocessedSeq, resumePoint: nextPoint };
-}
-
-/** Returns the latest sequence, unless another tab may still write at earlier ones. */
-async function findStableSeq(local: LocalDatabase): Promise<number | undefined> {
-  const seq = await local.stableSeq(await local.updateSeq());
-  return seq === undefined ? undefined : seqNumber(seq);
 }

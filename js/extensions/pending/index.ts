@@ -47,9 +47,9 @@ function createPushHooks(attempt: AttemptView, state: RemoteState): Hooks {
     async afterStart(start) {
       await checkRecords(attempt, state, start);
       const started = new PushTracker(state, options, start.since);
-      await started.loadEarlierRecords();
+      const continuesRecords = await started.loadEarlierRecords();
       tracker = started;
-      if (!attempt.signal.aborted) state.startPush({ ...start, tracker });
+      if (!attempt.signal.aborted) state.startPush({ ...start, tracker, continuesRecords });
     },
     mayTargetHave: (changes) => mayServerHave(state, options, changes),
     afterDiff: (changes, diff) => tracker?.recordDiff(changes, diff),

@@ -3,8 +3,8 @@
 import pMap from 'p-map';
 import { MAX_CONCURRENT_TREE_READS } from '../../databases/local/current-leaves.js';
 import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { RevisionSet } from '../../protocol/revision-set.js';
 import type { RevisionRef } from '../../protocol/types.js';
+import type { LeavesById } from './leaf-snapshot.js';
 import type { UploadRecordStore } from './record-store.js';
 
 /**
@@ -13,20 +13,23 @@ import type { UploadRecordStore } from './record-store.js';
  * - A design document that the server has denied. Every index is a design document, and CouchDB
  *   only accepts those from admins.
  * - A leaf without a local body.
+ *
+ * @param knownLeaves - These are not read again.
  */
 export async function selectUnsaved(
   local: LocalDatabase,
   recordStore: UploadRecordStore,
   missing: RevisionRef[],
+  knownLeaves?: LeavesById,
 ): Promise<RevisionRef[]> {
   if (missing.length === 0) return [];
   const records = await recordStore.read();
-  const denied = new RevisionSet(
-    records.missing.filter(({ isDeniedDesignDoc }) => isDeniedDesignDoc),
-  );
-  const candidates = missing.filter((revision) => !denied.has(revision));
-  const lacksBody = await pMap(candidates, (leaf) => local.isLeafWithoutBody(leaf), {
+  const candidates = missing.filter((leaf) => !records.missing.find(leaf)?.isDeniedDesignDoc);
+  const hasKnownBody = ({ id, rev }: RevisionRef) => knownLeaves?.get(id)?.get(rev);
+  const unknown = candidates.filter((leaf) => hasKnownBody(leaf) === undefined);
+  const lacksBody = await pMap(unknown, (leaf) => local.isLeafWithoutBody(leaf), {
     concurrency: MAX_CONCURRENT_TREE_READS,
   });
-  return candidates.filter((_, index) => !lacksBody[index]);
+  const withoutBody = new Set(unknown.filter((_, index) => lacksBody[index]));
+  return candidates.filter((leaf) => hasKnownBody(leaf) ?? !withoutBody.has(leaf));
 }

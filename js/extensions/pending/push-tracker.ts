@@ -76,10 +76,13 @@ export class PushTracker {
   /**
    * Loads the existing upload records. Until {@link markCaughtUp} is called, {@link recordDiff}
    * uses them to detect that the server has lost a revision.
+   *
+   * @returns Whether they cover all changes before the pass.
    */
-  async loadEarlierRecords(): Promise<void> {
+  async loadEarlierRecords(): Promise<boolean> {
     const recordStore = await this.#remoteState.recordStore();
     this.#earlierRecords = await new UploadRecordView(recordStore, this.#scope).load();
+    return this.#earlierRecords.watermark >= this.#start;
   }
 
   markCaughtUp(): void {
@@ -124,10 +127,13 @@ export class PushTracker {
     );
     for (const revision of revisions) this.#unconfirmed.delete(revision);
     for (const revision of missing) this.#unconfirmed.add(revision);
+    const denied = deniedRevisions(missing, results);
     // Store a denial now: the batch may never finish, and an earlier confirmation must not stay
     // valid.
-    if (missing.length > 0) await this.#record({ missing }, this.#position);
-    await this.recordDenied(deniedRevisions(missing, results));
+    const denials = denied.map((revision) => ({ ...revision, isDenied: true }));
+    if (missing.length > 0)
+      await this.#record({ missing: [...missing, ...denials] }, this.#position);
+    await this.recordDenied(denied);
   }
 
   /** Notes which of these denied revisions are design documents, which then stop being pending. */

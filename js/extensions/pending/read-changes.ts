@@ -62,6 +62,12 @@ export async function readAllChanges(
   await readPass();
 }
 
+/** Returns the latest sequence, unless another tab may still write at earlier ones. */
+export async function findStableSeq(local: LocalDatabase): Promise<number | undefined> {
+  const seq = await local.stableSeq(await local.updateSeq());
+  return seq === undefined ? undefined : seqNumber(seq);
+}
+
 /** Reads the feed in pages, at least up to `to`. */
 async function readRange(
   local: LocalDatabase,

@@ -1,12 +1,14 @@
 // Makes documents stop being pending if the server has them, although the upload records do not say
-// so. The records may have been discarded, or written from the response of a stale replica. A push
-// does not notice that, because its checkpoint is past those changes. Nothing is uploaded here.
+// so. They may have been synced without the plugin, or the records may have been discarded, or
+// written from the response of a stale replica. A push does not notice that, because its checkpoint
+// is past those changes. Nothing is uploaded here.
 import { startTimeout, type Timer } from '../../platform/timers.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
 import { unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { toDocLeaves } from '../../protocol/revisions.js';
 import { scopeOf } from '../../protocol/scope.js';
+import type { RevisionRef } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import { onAbort } from '../../util/async.js';
 import { compareLeaves } from './leaf-comparison.js';
@@ -16,6 +18,12 @@ import type { RemoteState } from './remote-state.js';
 
 /** The delays after a repair that has left documents pending. Denied ones always stay so. */
 const BACKOFF = { initialMs: 10_000, maxMs: 600_000 };
+
+/**
+ * The number of missing revisions that are compared again at first, from the newest. The others only
+ * follow if the server has one of them, so that documents which stay pending cost little.
+ */
+const SAMPLE_REVISIONS = 20;
 
 export interface RecordRepairOptions {
   remoteState: RemoteState;
@@ -33,11 +41,6 @@ export interface RepairRequest {
   checkpointSeq: number;
   /** The local sequence that the push has reached. */
   pushedSeq: number;
-  /**
-   * Also compare the changes that were never recorded, because `since` has skipped them or
-   * PouchDB's own replicator has pushed them before the plugin was installed.
-   */
-  comparesAll: boolean;
 }
 
 export class RecordRepair {
@@ -77,19 +80,18 @@ export class RecordRepair {
   }
 
   /** Returns false if a later run may find more documents on the server. */
-  async #repair({ checkpointSeq, pushedSeq, comparesAll }: RepairRequest): Promise<boolean> {
+  async #repair({ checkpointSeq, pushedSeq }: RepairRequest): Promise<boolean> {
     const { remoteState, pushOptions } = this.#options;
     const recordStore = await remoteState.recordStore();
     const state = await recordStore.read();
     if (state.lacksQuorum && !(await this.#hasRegainedQuorum())) return false;
 
     const watermark = watermarkOf(state, this.#scope);
-    const wasRecorded = this.#scope in state.watermarks && pushOptions.since === undefined;
-    const needsComparison = comparesAll || wasRecorded;
-    // PouchDB's own replicator records no denials, but its checkpoint has passed them.
-    const deniedUpToSeq = !wasRecorded && pushOptions.since === undefined ? checkpointSeq : 0;
-    if (needsComparison && watermark < pushedSeq)
-      await this.#compareAfter(watermark, deniedUpToSeq);
+    // PouchDB's own replicator records no denials, but its checkpoint has passed them. What the
+    // server lacks may instead have been lost by it, or skipped by `since`.
+    const mayBeLost = state.wasDiscarded && this.#scope in state.watermarks;
+    const deniedUpToSeq = mayBeLost || pushOptions.since !== undefined ? 0 : checkpointSeq;
+    if (watermark < pushedSeq) await this.#compareAfter(watermark, deniedUpToSeq);
     return this.#compareMissing();
   }
 
@@ -122,21 +124,37 @@ export class RecordRepair {
     this.#canAdvanceWatermark = watermarkOf(await recordStore.read(), this.#scope) > from;
   }
 
-  /** Returns whether no unsaved work is recorded as missing any more. */
+  /** Returns false if unsaved work may still be recorded as missing. */
   async #compareMissing(): Promise<boolean> {
-    const { remoteState, signal } = this.#options;
-    const recordStore = await remoteState.recordStore();
-    const recorded = missingIn(await recordStore.read(), this.#scope);
-    const missing = await selectUnsaved(remoteState.local, recordStore, recorded);
-    if (missing.length === 0) return true;
+    const recordStore = await this.#options.remoteState.recordStore();
+    const state = await recordStore.read();
+    if (state.missing.size === 0) return true;
     if (this.#isBackingOff) return false;
 
-    const rows = missing.map(toDocLeaves);
+    const recorded = missingIn(state, this.#scope).filter((record) => !record.isDeniedDesignDoc);
+    // Unlike the result of a comparison, a denial is not caused by a stale replica.
+    const doubtful = recorded.filter(({ isDenied }) => !isDenied);
+    const sample = await this.#compareAgain(doubtful.slice(-SAMPLE_REVISIONS));
+    if (sample.missingCount > 0 && sample.presentCount === 0) return false;
+    const others = await this.#compareAgain(doubtful.slice(0, -SAMPLE_REVISIONS));
+    return doubtful.length === recorded.length && sample.missingCount + others.missingCount === 0;
+  }
+
+  /** Records which of these revisions the server has. Only unsaved work is compared and counted. */
+  async #compareAgain(
+    revisions: RevisionRef[],
+  ): Promise<{ presentCount: number; missingCount: number }> {
+    const { remoteState, signal } = this.#options;
+    const recordStore = await remoteState.recordStore();
+    const unsaved = await selectUnsaved(remoteState.local, recordStore, revisions);
+    if (unsaved.length === 0) return { presentCount: 0, missingCount: 0 };
+
+    const rows = unsaved.map(toDocLeaves);
     const diff = await remoteState.remote.createDiff()(rows, signal);
     const unconfirmed = new RevisionSet(unconfirmedLeaves(rows, diff));
-    const present = missing.filter((revision) => !unconfirmed.has(revision));
+    const present = unsaved.filter((revision) => !unconfirmed.has(revision));
     await recordStore.record({ present });
-    return present.length === missing.length;
+    return { presentCount: present.length, missingCount: unsaved.length - present.length };
   }
 
   #startBackoff(): void {

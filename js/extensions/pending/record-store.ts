@@ -9,15 +9,19 @@
 //   deleted once the watermark advances past their revisions. Older hashes are moved to separate
 //   chunk documents.
 //
-// Watermarks and missing revisions share one document, so they change atomically. If a confirmed
+// One write changes both watermarks and missing revisions; see missing-pages.ts. If a confirmed
 // upload cannot be stored, its document stays pending. If a denial or a restore cannot be stored,
 // the records are deleted.
 import pLimit from 'p-limit';
 import type { LocalDatabase } from '../../databases/local/local-database.js';
 import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.js';
 import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
-import type { RevisionRef } from '../../protocol/types.js';
+import type { NewDoc, RevisionRef } from '../../protocol/types.js';
 import { isArrayOf, isNumber } from '../../util/guards.js';
+import { flatMap } from '../../util/lists.js';
+import { type LeavesById, takeLeafSnapshot } from './leaf-snapshot.js';
+import type { MissingPage, MissingRevision } from './missing-list.js';
+import { MissingPages, serializeList } from './missing-pages.js';
 import { emitRecordsChange } from './record-events.js';
 import {
   addHashes,
@@ -26,17 +30,17 @@ import {
   advanceWatermark,
   clearRecords,
   createEmptyState,
-  createEpoch,
+  createRandomId,
   discardAfter,
   dropOldestChunks,
   markWritten,
-  type MissingRevision,
   nextChunkNumber,
   parseUploadRecords,
   removeMissing,
   type UploadRecords,
   watermarkOf,
 } from './records.js';
+import { type StoreCache, storeCacheOf } from './store-cache.js';
 
 /** Hashes move to a chunk at this count, because the main document is rewritten often. */
 const HASHES_PER_CHUNK = 1_000;
@@ -77,6 +81,8 @@ export class UploadRecordStore {
   readonly #docId: string;
   /** Identifies the records across all PouchDB instances of one local database. */
   readonly #key: string;
+  readonly #cache: StoreCache;
+  readonly #pages: MissingPages;
   /** Runs the updates of both directions of a `sync` one after the other. */
   readonly #enqueueUpdate = pLimit(1);
 
@@ -89,11 +95,13 @@ export class UploadRecordStore {
     this.#local = local;
     this.#docId = `_local/fast-sync-uploads/${encodeURIComponent(remoteUrl)}/${encodeURIComponent(remoteId)}`;
     this.#key = `${this.#docId} ${local.pouch.adapter} ${local.pouch.name}`;
+    this.#cache = storeCacheOf(local.pouch, this.#docId);
+    this.#pages = new MissingPages(local, this.#docId, this.#cache);
   }
 
   async read(): Promise<UploadRecords> {
     if (invalidStoreKeys.has(this.#key)) return createEmptyState();
-    return parseUploadRecords(await readLocalDoc(this.#local, this.#docId));
+    return this.#parse(await readLocalDoc(this.#local, this.#docId));
   }
 
   /** Returns the hashes of a chunk, or `undefined` if it was deleted. */
@@ -114,9 +122,9 @@ export class UploadRecordStore {
       }
       const previousWatermark = watermarkOf(state, scope);
       const wasListedAsMissing = removeMissing(state, present);
-      if (state.missing.length > 0) {
+      if (state.missing.size > 0) {
         const ids = new Set([...present, ...missing].map(({ id }) => id));
-        const related = state.missing.filter(({ id }) => ids.has(id));
+        const related = flatMap(Array.from(ids), (id) => state.missing.recordsOf(id));
         await this.#removeNonLeaves(state, related);
       }
 
@@ -161,9 +169,22 @@ export class UploadRecordStore {
     return unconfirmed.filter((revision) => !written.includes(revision));
   }
 
-  /** Deletes the records of missing revisions that are no longer leaves. */
-  removeObsolete(): Promise<void> {
-    return this.#update((state) => this.#removeNonLeaves(state, state.missing));
+  /**
+   * Deletes the records of missing revisions that are no longer leaves.
+   *
+   * @returns The leaves of the documents that had missing revisions.
+   * @throws if the local database cannot be read.
+   */
+  async removeObsolete(): Promise<LeavesById> {
+    const missing = (await this.read()).missing.list();
+    const ids = missing.map(({ id }) => id);
+    const snapshot =
+      ids.length > 0 ? await takeLeafSnapshot(this.#local, ids, this.#cache.leaves) : undefined;
+    this.#cache.leaves = snapshot;
+    const leavesById: LeavesById = snapshot?.leavesById ?? new Map();
+    const candidates = missing.filter(({ id, rev }) => !leavesById.get(id)?.has(rev));
+    await this.#update((state) => this.#removeNonLeaves(state, candidates));
+    return leavesById;
   }
 
   /**
@@ -214,24 +235,42 @@ export class UploadRecordStore {
     await update.catch(log.ignoreFailureOf('Deleting the upload records'));
   }
 
+  async #parse(doc: NewDoc): Promise<UploadRecords> {
+    if (!doc._rev) return createEmptyState();
+    const missing = await this.#pages.load(doc.missing);
+    if (missing) return parseUploadRecords(doc, missing);
+    // Another writer may just have replaced a page.
+    const current = await readLocalDoc(this.#local, this.#docId);
+    return current._rev === doc._rev ? createEmptyState() : this.#parse(current);
+  }
+
   async #apply(change: StateChange): Promise<void> {
-    let hasChanged = false;
-    let droppedChunks = { from: 0, to: 0 };
-    await upsertLocalDoc(this.#local, this.#docId, async (doc) => {
-      const before = parseUploadRecords(doc);
-      const state = { ...before };
-      await change(state);
-      droppedChunks = { from: before.firstChunk, to: state.firstChunk };
-      // Most changes add hashes, which shows without serializing them.
-      hasChanged =
-        state.hashes.length !== before.hashes.length ||
-        JSON.stringify(state) !== JSON.stringify(before);
-      state.epoch ||= createEpoch();
-      return hasChanged ? state : undefined;
-    });
-    if (!hasChanged) return;
+    /** Those of the latest try, unless it has changed nothing. */
+    let states: { before: UploadRecords; after: UploadRecords } | undefined;
+    /** The pages that were written for a try which has failed, or may still fail. */
+    let newPages: MissingPage[] = [];
+    const getUpdate = async (doc: NewDoc) => {
+      await this.#pages.delete(newPages.splice(0));
+      const before = await this.#parse(doc);
+      const after = { ...before };
+      await change(after);
+      after.missing = await this.#pages.flush(after.missing);
+      newPages = pagesOnlyIn(after, before);
+      states = isSameState(before, after) ? undefined : { before, after };
+      after.epoch ||= createRandomId();
+      return states && { ...after, missing: serializeList(after.missing) };
+    };
+    try {
+      await upsertLocalDoc(this.#local, this.#docId, getUpdate);
+    } catch (error) {
+      await this.#pages.delete(newPages);
+      throw error;
+    }
+    if (!states) return;
+    const { before, after } = states;
     emitRecordsChange(this.#local.pouch);
-    await this.#deleteChunks(droppedChunks.from, droppedChunks.to);
+    await this.#deleteChunks(before.firstChunk, after.firstChunk);
+    await this.#pages.delete(pagesOnlyIn(before, after));
   }
 
   /**
@@ -256,10 +295,11 @@ export class UploadRecordStore {
   }
 
   async #delete(): Promise<void> {
-    const state = parseUploadRecords(await readLocalDoc(this.#local, this.#docId));
+    const state = await this.#parse(await readLocalDoc(this.#local, this.#docId));
     await removeLocalDoc(this.#local, this.#docId);
     invalidStoreKeys.delete(this.#key);
     await this.#deleteChunks(state.firstChunk, nextChunkNumber(state));
+    await this.#pages.delete(state.missing.pages);
   }
 
   /** Deletes the chunks from `from` up to but excluding `to`. */
@@ -293,4 +333,14 @@ export class UploadRecordStore {
   #chunkId(chunkNumber: number): string {
     return `${this.#docId}/${chunkNumber % MAX_CHUNKS}`;
   }
+}
+
+function isSameState(a: UploadRecords, b: UploadRecords): boolean {
+  // Most changes add hashes, which shows without serializing them.
+  if (a.missing !== b.missing || a.hashes.length !== b.hashes.length) return false;
+  return JSON.stringify({ ...a, missing: null }) === JSON.stringify({ ...b, missing: null });
+}
+
+function pagesOnlyIn(state: UploadRecords, other: UploadRecords): MissingPage[] {
+  return state.missing.pages.filter((page) => !other.missing.pages.includes(page));
 }

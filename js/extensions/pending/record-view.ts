@@ -1,6 +1,5 @@
 // An in-memory view of the upload records for one scope, used to check whether a local leaf is on
 // the server.
-import { RevisionSet } from '../../protocol/revision-set.js';
 import { hashRevision } from '../../protocol/revisions.js';
 import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
 import { seqNumber } from '../../protocol/sequences.js';
@@ -12,7 +11,6 @@ export class UploadRecordView {
   readonly #recordStore: UploadRecordStore | undefined;
   readonly #scope: string;
   #state = createEmptyState();
-  #missing = new RevisionSet();
   readonly #hashes = new Set<number>();
   #nextChunkToRead = 0;
 
@@ -42,7 +40,7 @@ export class UploadRecordView {
 
   /** Changes whenever a leaf that was on the server may have stopped being so. */
   get fingerprint(): string {
-    return JSON.stringify([this.#state.epoch, this.#state.missing]);
+    return JSON.stringify([this.#state.epoch, this.#state.missingVersion]);
   }
 
   /** The revisions of the scope that are recorded as missing. */
@@ -55,7 +53,6 @@ export class UploadRecordView {
     if (!this.#recordStore) return this;
     const state = await this.#recordStore.read();
     this.#state = state;
-    this.#missing = new RevisionSet(state.missing);
     for (const hash of state.hashes) this.#hashes.add(hash);
 
     const end = nextChunkNumber(state);
@@ -71,7 +68,7 @@ export class UploadRecordView {
   }
 
   isRecordedMissing(leaf: RevisionRef): boolean {
-    return this.#missing.has(leaf);
+    return this.#state.missing.find(leaf) !== undefined;
   }
 
   isDenied(_leaf: RevisionRef): boolean {

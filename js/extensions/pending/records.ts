@@ -3,7 +3,7 @@
 // An operation assigns new values to the fields of a state, and never changes a value in place. A
 // shallow copy is therefore enough to keep the previous state.
 import { RevisionSet } from '../../protocol/revision-set.js';
-import { hashRevision, revisionKey } from '../../protocol/revisions.js';
+import { hashRevision } from '../../protocol/revisions.js';
 import { isDocIdsScope, UNFILTERED_SCOPE } from '../../protocol/scope.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import {
@@ -14,6 +14,7 @@ import {
   isRecord,
   isString,
 } from '../../util/guards.js';
+import { MissingList, type MissingRevision } from './missing-list.js';
 
 /**
  * The number of hashes to keep after the watermark has advanced past their revisions. Pulling a
@@ -23,10 +24,10 @@ import {
 const RETAINED_HASHES = 200;
 
 /**
- * Bounds the size of the records document. If more revisions are missing, the watermark stops
- * advancing, so that they still count as pending.
+ * Bounds the list of missing revisions, which is kept in memory, to about 10 MB of JSON. If more are
+ * missing, the watermark stops advancing, so that they still count as pending.
  */
-const MAX_MISSING_REVISIONS = 10_000;
+const MAX_MISSING_REVISIONS = 100_000;
 
 /**
  * Bounds the size of the records document if an app uses many filters. The watermark that was least
@@ -36,16 +37,6 @@ const MAX_FILTERED_WATERMARKS = 20;
 
 /** The number of revisions in `lastPulled`. A restore loses the newest, so a few reveal it. */
 const MAX_LAST_PULLED = 20;
-
-export interface MissingRevision extends RevisionRef {
-  /** The revision belongs to a design document, and the server has denied it. */
-  isDeniedDesignDoc?: boolean;
-}
-
-interface MissingRevisionRecord extends MissingRevision {
-  /** The scopes in which the revision was found to be missing. */
-  scopes: string[];
-}
 
 export interface PulledRevision extends RevisionRef {
   /** The local database has had the revision. It may have pruned it since. */
@@ -59,7 +50,10 @@ export interface UploadRecords {
    * advanced first.
    */
   watermarks: Record<string, number>;
-  missing: MissingRevisionRecord[];
+  /** missing-pages.ts describes how this is stored. */
+  missing: MissingList;
+  /** Is incremented whenever revisions are added to `missing`. */
+  missingVersion: number;
   /** The hashes that are not in a chunk yet. */
   hashes: number[];
   /** The watermark at which `hashes` can be deleted. */
@@ -80,12 +74,15 @@ export interface UploadRecords {
   epoch: number;
   /** The server has accepted a write without a quorum. Until it has one, it confirms nothing. */
   lacksQuorum: boolean;
+  /** Confirmations may have been discarded at some time, because the server may have lost them. */
+  wasDiscarded: boolean;
 }
 
 export function createEmptyState(): UploadRecords {
   return {
     watermarks: {},
-    missing: [],
+    missing: new MissingList(),
+    missingVersion: 0,
     hashes: [],
     hashesSeq: 0,
     lastPulled: [],
@@ -93,24 +90,28 @@ export function createEmptyState(): UploadRecords {
     chunkSeqs: [],
     epoch: 0,
     lacksQuorum: false,
+    wasDiscarded: false,
   };
 }
 
 /**
  * Returns the empty state if the document is new or corrupt, so that every revision counts as
  * pending.
+ *
+ * @param missing - The list that the document's field of that name stands for.
  */
-export function parseUploadRecords(doc: Record<string, unknown>): UploadRecords {
-  const { watermarks, missing, hashes, lastPulled, chunkSeqs } = doc;
+export function parseUploadRecords(
+  doc: Record<string, unknown>,
+  missing: MissingList,
+): UploadRecords {
+  const { watermarks, hashes, lastPulled, chunkSeqs } = doc;
   const isValid =
-    isWatermarkTable(watermarks) &&
-    isArrayOf(missing, isMissingRevisionRecord) &&
-    isArrayOf(hashes, isNumber) &&
-    isArrayOf(chunkSeqs, isNumber);
+    isWatermarkTable(watermarks) && isArrayOf(hashes, isNumber) && isArrayOf(chunkSeqs, isNumber);
   if (!isValid) return createEmptyState();
   return {
     watermarks,
     missing,
+    missingVersion: getNumber(doc, 'missingVersion') ?? 0,
     hashes,
     hashesSeq: getNumber(doc, 'hashesSeq') ?? 0,
     lastPulled: isArrayOf(lastPulled, isRevisionRef) ? lastPulled : [],
@@ -118,6 +119,7 @@ export function parseUploadRecords(doc: Record<string, unknown>): UploadRecords 
     chunkSeqs,
     epoch: getNumber(doc, 'epoch') ?? 0,
     lacksQuorum: doc.lacksQuorum === true,
+    wasDiscarded: doc.wasDiscarded !== false,
   };
 }
 
@@ -126,8 +128,10 @@ export function watermarkOf(state: UploadRecords, scope: string): number {
 }
 
 /** Returns the revisions of a scope that are recorded as missing. */
-export function missingIn(state: UploadRecords, scope: string): RevisionRef[] {
-  return state.missing.filter(({ scopes }) => scope === UNFILTERED_SCOPE || scopes.includes(scope));
+export function missingIn(state: UploadRecords, scope: string): MissingRevision[] {
+  return state.missing
+    .list()
+    .filter(({ scopes }) => scope === UNFILTERED_SCOPE || scopes.includes(scope));
 }
 
 /** Returns the number that the next chunk will get. */
@@ -138,10 +142,9 @@ export function nextChunkNumber(state: UploadRecords): number {
 /** Returns whether any of the revisions was listed as missing. */
 export function removeMissing(state: UploadRecords, revisions: RevisionRef[]): boolean {
   const { missing } = state;
-  if (missing.length === 0) return false;
-  const removed = new RevisionSet(revisions);
-  state.missing = missing.filter((record) => !removed.has(record));
-  return state.missing.length < missing.length;
+  if (missing.size === 0) return false;
+  state.missing = missing.update(revisions, () => undefined);
+  return state.missing !== missing;
 }
 
 /**
@@ -154,17 +157,17 @@ export function addMissing(
   scope: string,
   afterSeq: number,
 ): boolean {
-  if (revisions.length === 0) return true;
-  const records = new Map(state.missing.map((record) => [revisionKey(record), record]));
-  for (const revision of revisions) {
-    const key = revisionKey(revision);
-    const scopes = records.get(key)?.scopes ?? [];
+  const missing = state.missing.update(revisions, (revision, record) => {
+    const scopes = record?.scopes ?? [];
     const otherScopes = scopes.filter((other) => other !== scope && other in state.watermarks);
-    records.set(key, { ...records.get(key), ...revision, scopes: [...otherScopes, scope] });
+    return { ...record, ...revision, scopes: [...otherScopes, scope] };
+  });
+  if (missing.size > MAX_MISSING_REVISIONS) return false;
+  if (missing.size > state.missing.size) {
+    state.missingVersion += 1;
+    rewindOtherFilters(state, scope, afterSeq);
   }
-  if (records.size > MAX_MISSING_REVISIONS) return false;
-  if (records.size > state.missing.length) rewindOtherFilters(state, scope, afterSeq);
-  state.missing = Array.from(records.values());
+  state.missing = missing;
   return true;
 }
 
@@ -205,8 +208,9 @@ export function clearRecords(state: UploadRecords, validWatermarks: Record<strin
   state.watermarks = validWatermarks;
   state.hashes = [];
   state.lastPulled = [];
+  state.wasDiscarded = true;
   dropOldestChunks(state, state.chunkSeqs.length);
-  state.epoch = createEpoch();
+  state.epoch = createRandomId();
 }
 
 /** Discards the confirmations of all changes after `seq`. Each scope keeps a watermark. */
@@ -238,8 +242,8 @@ function trimHashes(state: UploadRecords): void {
   if (!needsAllHashes(state)) state.hashes = state.hashes.slice(-RETAINED_HASHES);
 }
 
-/** The epoch is random because a counter would repeat its values after the records are deleted. */
-export function createEpoch(): number {
+/** For epochs and pages. A counter would repeat its values after the records are deleted. */
+export function createRandomId(): number {
   return Math.ceil(Math.random() * Number.MAX_SAFE_INTEGER);
 }
 
@@ -251,7 +255,7 @@ function rewindOtherFilters(state: UploadRecords, scope: string, seq: number): v
   for (const [other, watermark] of Object.entries(state.watermarks)) {
     if (other === scope || other === UNFILTERED_SCOPE || watermark <= seq) continue;
     state.watermarks = { ...state.watermarks, [other]: seq };
-    state.epoch = createEpoch();
+    state.epoch = createRandomId();
   }
 }
 
@@ -259,10 +263,6 @@ function isWatermarkTable(value: unknown): value is Record<string, number> {
   return isRecord(value) && Object.values(value).every(isNumber);
 }
 
-function isRevisionRef(value: unknown): value is RevisionRef {
+export function isRevisionRef(value: unknown): value is RevisionRef {
   return isString(getProperty(value, 'id')) && isString(getProperty(value, 'rev'));
-}
-
-function isMissingRevisionRecord(value: unknown): value is MissingRevisionRecord {
-  return isRevisionRef(value) && isArrayOf(getProperty(value, 'scopes'), isString);
 }

@@ -42,6 +42,8 @@ export async function findRecordStore(
 export interface StartedPush extends Pick<Start, 'checkpointSeq' | 'checkpoints'> {
   /** `position` is the local sequence up to which the attempt is finished and recorded. */
   tracker: { readonly position: number };
+  /** The upload records have covered all changes before those that it reads. */
+  continuesRecords: boolean;
 }
 
 export class RemoteState {

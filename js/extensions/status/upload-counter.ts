@@ -10,6 +10,7 @@ import { type PendingScan, scanPending } from '../pending/find-pending.js';
 import { onRecordsChange } from '../pending/record-events.js';
 import { RecordRepair, type RecordRepairOptions } from '../pending/record-repair.js';
 import type { StartedPush } from '../pending/remote-state.js';
+import { trackComparison } from '../pending/running-comparisons.js';
 import { watchLocalChanges } from './local-changes.js';
 import { PendingCount } from './pending-count.js';
 
@@ -63,7 +64,8 @@ export class UploadCounter {
 
   /** A count that ends meanwhile must not report the push as up to date. Another one follows. */
   #isConfirming = false;
-  #areRecordsComplete = false;
+  /** The attempt of the push for which the records were last completed. */
+  #completedPush: StartedPush | undefined;
 
   #needsCount = false;
   #isCountScheduled = false;
@@ -116,6 +118,9 @@ export class UploadCounter {
   confirm(): void {
     const version = this.#version;
     this.#lastConfirmation = this.#lastConfirmation.then(() => this.#confirm(version));
+    const { local, push } = this.#options.remoteState;
+    if (push && !push.continuesRecords && push !== this.#completedPush)
+      trackComparison(local.pouch, this.#lastConfirmation);
   }
 
   /** Counts now, or after the count that is in progress. */
@@ -246,7 +251,6 @@ export class UploadCounter {
       remoteState.local.log.ignoreFailureOf('Confirming the uploads'),
     );
     this.#isConfirming = false;
-    this.#areRecordsComplete = Boolean(areRecordsComplete);
     if (this.#controller.signal.aborted) return;
     // A count reads all pulled changes. Unless it is shown, it is only needed to tell whether a
     // one-shot replication leaves documents behind.
@@ -265,9 +269,9 @@ export class UploadCounter {
     return edits === undefined || edits !== (await this.#editsAtStart);
   }
 
-  /** Returns false if the records may still list documents as missing. */
+  /** Runs whether or not the status is observed. Returns false if documents may still be missing. */
   async #completeRecords(version: number): Promise<boolean> {
-    const { remoteState, isObserved } = this.#options;
+    const { remoteState } = this.#options;
     const { push } = remoteState;
     if (!push || version !== this.#version) return false;
     // Writing the checkpoint checks that the server still has the uploads. If not, the push
@@ -277,14 +281,14 @@ export class UploadCounter {
     const isComplete = await this.#repair.run({
       checkpointSeq: seqNumber(push.checkpointSeq),
       pushedSeq: push.tracker.position,
-      comparesAll: isObserved(),
     });
+    this.#completedPush = push;
     this.#confirmedVersion = version;
     return isComplete;
   }
 
   async #countUntilCurrent(): Promise<void> {
-    const { remoteState, pushOptions, isObserved, onCount } = this.#options;
+    const { remoteState, pushOptions, onCount } = this.#options;
     const { local, remote } = remoteState;
     const { signal } = this.#controller;
     while (this.#needsCount) {
@@ -294,10 +298,7 @@ export class UploadCounter {
       const startedAt = performance.now();
       if (version === this.#version) this.#pending.clearConfirmations();
       this.#pending.startScan();
-      // Changes that PouchDB's own replicator has pushed are only recorded for an observed status.
-      const trustsCheckpoint = this.#areRecordsComplete && !isObserved();
-      const minSeq = trustsCheckpoint ? seqNumber(remoteState.push?.checkpointSeq ?? 0) : 0;
-      const scanOptions = { signal, resumePoint: this.#resumePoint, minSeq };
+      const scanOptions = { signal, resumePoint: this.#resumePoint };
       const scanning = scanPending(local, remote.pouch, pushOptions, scanOptions);
       const scan = await scanning.catch(local.log.ignoreFailureOf('Counting pending uploads'));
       if (signal.aborted) break;

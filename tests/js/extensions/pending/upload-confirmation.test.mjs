@@ -90,30 +90,23 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     assert.deepEqual(await pendingUploads(db, url), ['skipped']);
   });
 
-  test(
-    `confirms the built-in replicator's uploads once, in a sync with a status listener (${variant})`,
-    TEST_OPTIONS,
-    async (t) => {
-      const { couch, url } = await setupServer(t, { docs: [VALIDATION_DOC] });
-      const db = createLocalDb(t, PouchDB);
-      await db.replicate.from(url);
-      await db.bulkDocs([{ _id: 'accepted' }, { _id: 'rejected', bad: true }]);
-      await db.sync(url, { fastSync: false });
+  test(`confirms the built-in replicator's uploads once (${variant})`, TEST_OPTIONS, async (t) => {
+    const { couch, url } = await setupServer(t, { docs: [VALIDATION_DOC] });
+    const db = createLocalDb(t, PouchDB);
+    await db.replicate.from(url);
+    await db.bulkDocs([{ _id: 'accepted' }, { _id: 'rejected', bad: true }]);
+    await db.sync(url, { fastSync: false });
 
-      await db.sync(url);
-      assert.ok((await pendingUploads(db, url)).includes('rejected'));
+    await db.sync(url);
+    assert.deepEqual(await pendingUploads(db, url), ['rejected']);
 
-      await enableStatus(db.sync(url));
-      assert.deepEqual(await pendingUploads(db, url), ['rejected']);
-
-      couch.clearLog();
-      await enableStatus(db.sync(url));
-      const comparedIds = couch
-        .findRequests(/_revs_diff/)
-        .flatMap(({ bodyJSON }) => Object.keys(bodyJSON));
-      assert.deepEqual(comparedIds, ['rejected'], 'only the pending document is compared again');
-    },
-  );
+    couch.clearLog();
+    await enableStatus(db.sync(url));
+    const comparedIds = couch
+      .findRequests(/_revs_diff/)
+      .flatMap(({ bodyJSON }) => Object.keys(bodyJSON));
+    assert.deepEqual(comparedIds, ['rejected'], 'only the pending document is compared again');
+  });
 
   test(
     `remembers a rejected revision until the server accepts a descendant (${variant})`,
