@@ -2,27 +2,43 @@
 //
 // The commands in package.json run this script first, so that all others can import npm packages
 // in a fresh clone. It must not import any itself.
+//
+// Usage: node scripts/install.mjs [--if-missing]
+//   --if-missing  Leave an existing node_modules alone. `prepare` needs this, because it can run in
+//                 the middle of `npm install`, before npm has recorded what it has installed.
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
+import { parseArgs } from 'node:util';
 import { isOlderVersion } from './lib/versions.mjs';
 
 const MIN_NODE_VERSION = '26';
 
 const ROOT_URL = new URL('..', import.meta.url);
 
-/** The packages' install scripts would download or compile binaries that are not needed. */
-const INSTALL_COMMAND = 'npm ci --ignore-scripts --no-audit --no-fund --loglevel=error';
+/**
+ * The packages' install scripts would download or compile binaries that are not needed, and this
+ * package's own would run this script again. `NODE_ENV=production` would omit the build tools.
+ */
+const INSTALL_COMMAND =
+  'npm ci --ignore-scripts --include=dev --no-audit --no-fund --loglevel=error';
+
+const { values: options } = parseArgs({ options: { 'if-missing': { type: 'boolean' } } });
 
 if (isOlderVersion(process.versions.node, MIN_NODE_VERSION)) {
   console.error(
     `Node ${MIN_NODE_VERSION} or later is required (found ${process.versions.node}). See https://nodejs.org`,
   );
   process.exitCode = 1;
-} else if (!areNpmPackagesUpToDate()) {
+} else if (needsInstall()) {
   console.log('Installing npm packages into node_modules');
   // On Windows, npm is a batch file, which only a shell can run.
   const { status } = spawnSync(INSTALL_COMMAND, { cwd: ROOT_URL, shell: true, stdio: 'inherit' });
   process.exitCode = status ?? 1;
+}
+
+function needsInstall() {
+  if (options['if-missing']) return !existsSync(new URL('node_modules', ROOT_URL));
+  return !areNpmPackagesUpToDate();
 }
 
 /**

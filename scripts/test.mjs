@@ -128,6 +128,7 @@ const SUITES = {
   firefox: () => browserTest('firefox', listTests('browser')),
   webkit: () => browserTest('webkit', listTests('browser')),
   packaging: () => nodeTest(listTests('packaging'), setUpBrowser('chromium')),
+  install: async () => nodeTest(listTests('install'), await setUpCouchDB()),
   compat: async () => nodeTest(listTests('compat'), await setUpCouchDB()),
 };
 

@@ -25,7 +25,7 @@ jobs:
       - run: node scripts/check-release.mjs "$GITHUB_REF_NAME" "$GITHUB_REPOSITORY"
       # The tests also use the newest stable Rust. The runner's own can be older.
       - run: rustup update stable
-      - run: npm run build
+      - run: npm run build -- --check
       - run: npm pack --workspaces --include-workspace-root
       - uses: actions/upload-artifact@v7
         with:

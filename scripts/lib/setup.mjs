@@ -36,7 +36,7 @@ function checkLinker() {
 async function installRustToolchain() {
   if (!isInstalled('rustup')) {
     throw new CliError(
-      'Rust is not installed. Install rustup from https://rustup.rs or with your package manager, then try again.',
+      `Rust is not installed. Building pouchdb-fast-sync needs Rust ${readMinRustVersion()} or later. Install rustup from https://rustup.rs or with your package manager, then try again.`,
     );
   }
   // Respect the user's choice to turn off automatic toolchain installation in rustup.
@@ -49,10 +49,14 @@ async function installRustToolchain() {
   await runLogged('rustup', ['toolchain', 'install', 'stable', '--profile', 'minimal']);
 }
 
-/** Checks the installed Rust version against `rust-version` in Cargo.toml. */
-function checkRustVersion() {
+/** Returns `rust-version` from Cargo.toml. */
+function readMinRustVersion() {
   const manifest = readFileSync(join(root, 'Cargo.toml'), 'utf8');
-  const minVersion = /^rust-version = "(.+)"/m.exec(manifest)?.[1] ?? '0';
+  return /^rust-version = "(.+)"/m.exec(manifest)?.[1] ?? '0';
+}
+
+function checkRustVersion() {
+  const minVersion = readMinRustVersion();
   const versionOutput = captureOutput('rustc', ['--version']) ?? '';
   const version = /\d+\.\d+\.\d+/.exec(versionOutput)?.[0] ?? '0';
   if (isOlderVersion(version, minVersion)) {

@@ -1,7 +1,8 @@
 // Runs the code examples of the README and the docs in the environments that they are written for:
 // a new Vite project, Node, and the TypeScript compiler in strict mode.
 // The examples of docs/recipes.md are tested in recipes.test.mjs, those of docs/existing-app.md in
-// existing-app.test.mjs, and those of docs/api.md in types.test.mjs.
+// existing-app.test.mjs, and those of docs/api.md in types.test.mjs. The README's first example is
+// tested in tests/install.
 
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
@@ -150,21 +151,6 @@ test('no example destroys a database without verify()', async () => {
       if (code.includes('.destroy(')) assert.match(code, /await verify\([^]*\.destroy\(/, page);
     }
   }
-});
-
-test("the README's first example syncs with the plugin", async (t) => {
-  const couch = await startSeededServer(t);
-  // The example extends an app that already has `PouchDB` and `db`.
-  const example = readme.extract('import fastSync', couch).replace('db.sync', 'const sync = $&');
-  const output = await runInNode(
-    t,
-    `import PouchDB from 'pouchdb';
-    const db = new PouchDB('notes');
-    ${example}
-    await sync;
-    console.log(sync.fastSync.stats.pull.withoutEngine, (await db.allDocs()).rows.length);`,
-  );
-  assert.equal(output, `null ${SEEDED_DOC_COUNT}\n`);
 });
 
 test('the README example syncs in Node', async (t) => {
@@ -462,7 +448,9 @@ test('the troubleshooting guide and the ErrorCode type list exactly the codes in
 
 // This test must come last, because it checks which examples the others have used.
 test('every example is covered by a test', async () => {
-  assert.deepEqual([...readme.unused, ...usage.unused], []);
+  // tests/install runs this one.
+  assert.deepEqual(readme.unused, ['// sync.mjs']);
+  assert.deepEqual(usage.unused, []);
   for (const page of PAGES_WITHOUT_EXAMPLES) {
     const markdown = await readRepoFile(page);
     assert.doesNotMatch(markdown, /^```(js|ts|html)/m, `${page} has an untested example`);
