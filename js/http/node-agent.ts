@@ -1,5 +1,5 @@
 // Keep-alive connections in Node. Without an agent, PouchDB's `fetch` opens one for each request.
-import type { Agent, AgentOptions, ClientRequest } from 'node:http';
+import type { Agent, AgentOptions, ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import { getNodeModule } from '../platform/environment.js';
 import { getProperty } from '../util/guards.js';
@@ -31,7 +31,7 @@ export function getAgentSelector(): ((url: URL) => Agent | undefined) | undefine
   if (!getNodeModule('http')) return undefined;
   return ({ protocol }) => {
     const httpModule = getHttpModule(protocol);
-    return httpModule && getKeepAliveAgent(httpModule);
+    return httpModule && withResponseErrors(getKeepAliveAgent(httpModule));
   };
 }
 
@@ -68,7 +68,6 @@ function getKeepAliveAgent({ globalAgent, Agent }: HttpModule): NodeAgent {
   if (!agent) {
     // Node reads the proxy settings (NODE_USE_ENV_PROXY) from the constructor's options.
     agent = new Agent(options);
-    propagateResponseErrors(agent);
     preventImplicitRetries(agent);
     const prototype = Reflect.getPrototypeOf(agent);
     if (isConnectingAgent(agent) && isConnectingAgent(prototype))
@@ -95,18 +94,30 @@ function preventImplicitRetries(agent: NodeAgent): void {
   };
 }
 
-/**
- * node-fetch 2 pipes a response through other streams, and `pipe` does not forward errors. If the
- * connection broke, the reader of the body would wait forever.
- */
-function propagateResponseErrors(agent: NodeAgent): void {
-  const { addRequest } = agent;
-  agent.addRequest = (request, ...rest) => {
-    request.once('response', forwardErrorsThroughPipes);
-    return addRequest?.call(agent, request, ...rest);
+/** Returns a view of `agent` that applies {@link useNodeErrors}. The app's agent stays unchanged. */
+function withResponseErrors(agent: NodeAgent): Agent {
+  const addRequest: NodeAgent['addRequest'] = (request, ...rest) => {
+    request.once('response', useNodeErrors);
+    return agent.addRequest?.(request, ...rest);
   };
+  return new Proxy(agent, {
+    get: (target, name): unknown =>
+      name === 'addRequest' ? addRequest : Reflect.get(target, name),
+  });
 }
 
+/** Makes a body fail if and only if Node reports that it broke off. Runs before node-fetch 2. */
+function useNodeErrors(response: IncomingMessage): void {
+  // With this header, node-fetch takes any `data` listener on the socket for a premature close. But
+  // Node 24.17.0 and 26.3.1 add one to a socket that is kept alive (nodejs/node#63989).
+  delete response.headers['transfer-encoding'];
+  forwardErrorsThroughPipes(response);
+}
+
+/**
+ * node-fetch pipes a response through other streams, and `pipe` does not forward errors. If the
+ * connection broke, the reader of the body would wait forever.
+ */
 function forwardErrorsThroughPipes(stream: Readable): void {
   const pipe = stream.pipe.bind(stream);
   stream.pipe = (destination, options) => {

@@ -1,6 +1,8 @@
 // Tracks TCP and TLS connections in Node, by passing instrumented HTTP agents to PouchDB's `fetch`.
 // Browsers do not expose their connections, so nothing is tracked there.
 
+/** @import { ClientRequest } from 'node:http' */
+
 /** How long to wait for the TLS handshake that detects HTTP/2, in ms. */
 const HTTP2_PROBE_TIMEOUT_MS = 5_000;
 
@@ -89,7 +91,11 @@ export class ConnectionTracker {
   #createAgent(moduleName, options) {
     const { Agent } = this.#loadModule(moduleName);
     const agent = new Agent(options);
-    const { createConnection } = agent;
+    const { addRequest, createConnection } = agent;
+    agent.addRequest = (/** @type {ClientRequest} */ request, /** @type {unknown[]} */ ...rest) => {
+      useNodeErrors(request);
+      addRequest.call(agent, request, ...rest);
+    };
     agent.createConnection = (/** @type {unknown[]} */ ...args) => {
       const socket = createConnection.apply(agent, args);
       this.#trackSocket(socket);
@@ -111,4 +117,18 @@ export class ConnectionTracker {
       this.#lastTlsHandshake = { version: socket.getProtocol(), ms };
     });
   }
+}
+
+/**
+ * Lets Node decide whether a response has broken off. The check that node-fetch 2 makes of a chunked
+ * one misreads a kept-alive socket in Node 24.17.0 and 26.3.1 (nodejs/node#63989).
+ *
+ * @param {ClientRequest} request
+ */
+function useNodeErrors(request) {
+  request.once('response', (response) => {
+    delete response.headers['transfer-encoding'];
+    // node-fetch passes the errors of a request on to the reader of its body.
+    response.once('error', (error) => request.emit('error', error));
+  });
 }
