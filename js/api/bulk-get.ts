@@ -15,7 +15,6 @@ import { openDatabase, serverOf } from '../databases/open.js';
 import { isSupportedRuntime } from '../platform/environment.js';
 import {
   type BulkGetQuery,
-  detectBuild,
   isPouchInstance,
   type PouchInstance,
 } from '../pouchdb-internals/members.js';
@@ -41,7 +40,6 @@ async function tryEngine(
 ): Promise<BulkGetResponse | undefined> {
   if (!isSupportedRuntime()) return undefined;
   const stats = new StatsCollector();
-  detectBuild(db.constructor);
   const database = await openDatabase(db, { stats, log: new Log() });
   try {
     const source = serverOf(database);

@@ -15,7 +15,7 @@ import { PlainDatabase } from '../databases/plain/plain-database.js';
 import { PouchDownloader } from '../databases/pouch/pouch-downloader.js';
 import type { Source } from '../databases/source.js';
 import { forEachPart } from '../pipeline/transfer.js';
-import { detectBuild, isPouchInstance } from '../pouchdb-internals/members.js';
+import { isPouchInstance } from '../pouchdb-internals/members.js';
 import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.js';
 import { docsOf } from '../protocol/bulk-get-results.js';
 import { missingRevisionsOf } from '../protocol/revisions.js';
@@ -48,7 +48,6 @@ export async function getDocs(
   }
   const revisions = missingRevisionsOf(diffs);
   if (revisions.length === 0) return { ok: true, docs: [] };
-  detectBuild(sourceDb.constructor);
   const stats = new StatsCollector();
   const log = new Log();
   const target = targetDb._remote

@@ -4,6 +4,7 @@ import { messageOf } from '../core/errors.js';
 import type { Log } from '../core/log.js';
 import type { StatsCollector } from '../core/stats.js';
 import { loadEngine } from '../engine/load-engine.js';
+import { detectPouchBuild } from '../platform/environment.js';
 import { getHttpOrigin } from '../pouchdb-internals/builtin-code.js';
 import type { PouchInstance } from '../pouchdb-internals/members.js';
 import type { Options } from '../public-types.js';
@@ -46,6 +47,7 @@ export async function openDatabase(
   const endpoint = origin && (await resolveEndpoint(pouch, origin));
   if (!endpoint)
     return new PlainDatabase(pouch, log, "the adapter is not known to be PouchDB's own");
+  detectPouchBuild(endpoint.headers);
   const reason =
     findBypassedCode(pouch) ?? (await loadEngine(log).then(() => undefined, messageOf));
   if (reason !== undefined) return new PlainDatabase(pouch, log, reason);

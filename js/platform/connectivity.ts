@@ -28,7 +28,8 @@ let stopMonitoring: (() => void) | undefined;
  * runs in the current zone.
  */
 export function onConnectivityChange(listener: ConnectivityListener): () => void {
-  if (isNodeBuild() || !globals.addEventListener) return () => {};
+  // An Electron window has these events with either build of PouchDB.
+  if ((isNodeBuild() && !globals.document) || !globals.addEventListener) return () => {};
   stopMonitoring ??= startMonitoring();
   const runInZone = captureZone();
   const boundListener: ConnectivityListener = (change) => runInZone(() => listener(change));

@@ -44,15 +44,14 @@ export function isNodeBuild(): boolean {
 }
 
 /**
- * Determines the build from PouchDB itself, because the globals are ambiguous: jsdom has a
- * `document` but runs the Node build, and an Electron window can run either build.
+ * Determines the build from PouchDB's HTTP adapter. Nothing else shows it: jsdom has a `document`
+ * but runs the Node build, an Electron window can run either, and both can use IndexedDB.
  *
- * @param emitterClass - The `EventEmitter` that PouchDB extends. Browser builds use a polyfill,
- *   which has no `captureRejectionSymbol`.
- * @param hasIdbAdapter - Identifies a browser build whose bundler kept Node's `EventEmitter`.
+ * @param adapterHeaders - Headers that the adapter has created. The Node build uses the class of
+ *   node-fetch, which adds the method `raw`.
  */
-export function detectPouchBuild(emitterClass: object, hasIdbAdapter: boolean): void {
-  usesNodeBuild = hasNode && 'captureRejectionSymbol' in emitterClass && !hasIdbAdapter;
+export function detectPouchBuild(adapterHeaders: object): void {
+  usesNodeBuild = hasNode && 'raw' in adapterHeaders;
 }
 
 interface NodeModules {

@@ -2,7 +2,6 @@
 // The published type definitions omit the private members, and require the app's document type.
 import type { AdapterInit, Fetch, HttpResponse } from '../http/types.js';
 import type { BinaryData } from '../platform/binary.js';
-import { detectPouchBuild } from '../platform/environment.js';
 import type { ChangesOptions, FeedOptions } from '../protocol/changes.js';
 import type {
   BulkDocsResult,
@@ -364,11 +363,6 @@ export function isPouchConstructor(value: unknown): value is PouchConstructor {
 
 export function isPouchInstance(value: unknown): value is PouchInstance {
   return hasMethod(value, 'changes');
-}
-
-/** Records whether `PouchDB` is the Node or the browser build. Call this before any request. */
-export function detectBuild(PouchDB: PouchConstructor): void {
-  detectPouchBuild(getEventEmitterClass(PouchDB), Boolean(PouchDB.adapters?.idb));
 }
 
 /**

@@ -10,7 +10,6 @@ import { type ConnectivityChange, onConnectivityChange } from '../platform/conne
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';
 import {
   type BuiltinReplicate,
-  detectBuild,
   isLive,
   type PouchConstructor,
   type PouchInstance,
@@ -43,7 +42,6 @@ export interface StartParams {
 export async function startReplication(params: StartParams): Promise<void> {
   const { directions, pluginOptions } = params.call;
   const [{ source, target, stats }] = directions;
-  detectBuild(params.PouchDB);
   const log = new Log(pluginOptions.logger).child(redactedUrl(target._remote ? target : source));
   const stallTimeout = stallTimeoutOf(
     pluginOptions,

@@ -4,11 +4,7 @@ import { StatsCollector } from '../../core/stats.js';
 import { LocalDatabase } from '../../databases/local/local-database.js';
 import { withDatabase } from '../../databases/open.js';
 import { isRemote } from '../../databases/remote-database.js';
-import {
-  detectBuild,
-  type PouchInstance,
-  type ReplicateOptions,
-} from '../../pouchdb-internals/members.js';
+import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.js';
 import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
 import type { Options, VerifyOptions, VerifyResult } from '../../public-types.js';
 import { ServerPair } from '../../replication/server-pair.js';
@@ -45,7 +41,6 @@ type Observer = Pick<ComparisonParams, 'onRow' | 'onBatch'>;
 
 export function compareDatabases(params: VerifyParams): Promise<VerifyResult> {
   const { db, remote, pluginOptions, signal = new AbortController().signal } = params;
-  detectBuild(db.constructor);
   const log = new Log(pluginOptions.logger).child(`${redactedUrl(remote)} verify`);
   const stats = new StatsCollector();
   return withDatabase(remote, { stats, log, pluginOptions }, async (database) => {

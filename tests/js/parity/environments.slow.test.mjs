@@ -18,6 +18,7 @@ const CASES = [
   { environments: ['jsdom', 'before-node-20.16'], usedEngine: false },
   { environments: ['electron-renderer'], usedEngine: true },
   { environments: ['electron-renderer', 'before-node-20.16'], usedEngine: true },
+  { environments: ['electron-renderer', 'idb-adapter'], usedEngine: true },
   { environments: ['electron-main'], usedEngine: true },
   { environments: ['electron-main', 'before-node-20.16'], usedEngine: false },
 ];

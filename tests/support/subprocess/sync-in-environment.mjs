@@ -29,6 +29,11 @@ const ENVIRONMENTS = {
     });
   },
 
+  /** An app may add pouchdb-adapter-idb to the Node build. The name alone must decide nothing. */
+  'idb-adapter'() {
+    PouchDB.adapter('idb', PouchDB.adapters.memory, false);
+  },
+
   /** The main process of Electron 22. */
   'electron-main'() {
     deleteGlobals(...FETCH_GLOBALS, ...COMPRESSION_GLOBALS);
