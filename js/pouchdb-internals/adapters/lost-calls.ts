@@ -11,8 +11,11 @@ import { usesIndexedDb, waitForWrites } from './indexed-db.js';
 /** The interval between checks of a pending call. Most calls settle before the first one. */
 const CHECK_INTERVAL_MS = 5_000;
 
-/** The database counts as busy if an empty read takes this long. */
+/** The database counts as busy if calls that have nothing to do take this long. */
 const BUSY_THRESHOLD_MS = 250;
+
+/** A document that is never stored, so removing it changes nothing. */
+const ABSENT_DOC_ID = '_local/fast-sync-absent';
 
 /**
  * Settles like `call`, unless the database has been idle for `maxIdleMs` without settling it.
@@ -63,7 +66,17 @@ async function waitForQueuedWork(db: PouchInstance): Promise<void> {
     await assertSameDatabase(db);
     await waitForWrites(db);
   } else {
-    // Unlike `info`, `allDocs` is queued after LevelDB's pending writes.
+    // Unlike `info`, `allDocs` is queued after LevelDB's pending calls.
     await db.allDocs({ limit: 0 });
+    await waitForEmptyWrite(db);
   }
+}
+
+/** An adapter may let reads pass its queued writes, as pouchdb-adapter-react-native-sqlite does. */
+function waitForEmptyWrite(db: PouchInstance): Promise<unknown> {
+  return new Promise((resolve) => {
+    // The result is always a 404.
+    if (db._removeLocal) db._removeLocal({ _id: ABSENT_DOC_ID, _rev: '0-1' }, {}, resolve);
+    else resolve(undefined);
+  });
 }
