@@ -148,6 +148,8 @@ function resolveFilterNames(options: ChangesOptions): Pick<ChangesOptions, 'filt
   }
   const filter = options.filter ?? (view && '_view');
   if (filter === '_view') return { filter, view: toFunctionPath(view) };
+  // PouchDB up to 9.0.0 expands the name of this built-in filter too, and CouchDB rejects the result.
+  if (filter === '_design') return { filter, view };
   return { filter: toFunctionPath(filter), view };
 }
 
