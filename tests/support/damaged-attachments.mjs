@@ -35,7 +35,8 @@ export function damagePhoto(couch, times = 1) {
     const offset = body.toString('latin1').search(FIRST_PHOTO);
     if (offset < 0 || damage.count >= times) return response;
     damage.count += 1;
-    body[offset + damage.count] += 1;
+    // A change to the last character of a base64 group would equal one to a raw byte.
+    body[offset + damage.count * 4] += 1;
     return { ...response, body };
   }
   couch.faults.add({ when: { path: /./ }, times: Infinity, action: { name: 'damage', after } });

@@ -9,7 +9,7 @@ import { readAllAttachments } from '../../support/attachment-fixtures.mjs';
 import { damagePhoto, makeDocsWithPhoto } from '../../support/damaged-attachments.mjs';
 import { serializeBody } from '../../../tools/servers/fake-couchdb/http.mjs';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
-import { setupServer } from '../../support/fixtures.mjs';
+import { makeFileDoc, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
@@ -119,6 +119,32 @@ for (const [pathName, path] of Object.entries(DOWNLOAD_PATHS)) {
       assert.ok(couch.countRequests(ATTACHMENT_GET) <= path.getCount + 1);
     });
   }
+}
+
+/** Each function returns the headers that carry the hash, given CouchDB's ETag. */
+const HASH_HEADERS = {
+  'the ETag of CouchDB 3.4': (etag) => ({ ETag: etag }),
+  'an ETag that a proxy has made weak': (etag) => ({ ETag: `W/${etag}` }),
+  'only the Content-MD5 of CouchDB 3.3': (etag) => ({ 'Content-MD5': JSON.parse(etag) }),
+};
+
+for (const [description, toHeaders] of Object.entries(HASH_HEADERS)) {
+  test(`stores the original if a proxy alters every GET alike, with ${description}`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: [makeFileDoc('a', 400_000)] });
+    function after({ headers: { ETag, ...headers }, ...response }) {
+      const body = Buffer.from(response.body);
+      body[1000] ^= 1;
+      return { ...response, body, headers: { ...headers, ...toHeaders(ETag) } };
+    }
+    const action = { name: 'altered', after };
+    const fault = couch.faults.add({ when: { path: /\/photo/ }, times: Infinity, action });
+    const db = createLocalDb(t, withWasm);
+
+    await db.replicate.from(url);
+
+    assert.equal(fault.hits, 1);
+    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  });
 }
 
 test('checks digests again once one has matched', async (t) => {

@@ -72,7 +72,12 @@ test('another document takes over a download that fails', async (t) => {
 
 test('does not share data that a proxy has transformed', async (t) => {
   const { couch, db, url, docs, photo } = await setupPull(t);
-  const after = (response, { path }) => ({ ...response, body: Buffer.alloc(photo.length, path) });
+  // With CouchDB's ETag, the response would declare its own body damaged.
+  const after = (response, { path }) => ({
+    ...response,
+    headers: { ...response.headers, ETag: '"decrypted"' },
+    body: Buffer.alloc(photo.length, path),
+  });
   couch.faults.add({ when: { path: DOWNLOAD }, times: Infinity, action: { name: 'keys', after } });
 
   await db.replicate.from(url);

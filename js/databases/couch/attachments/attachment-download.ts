@@ -176,8 +176,7 @@ export class AttachmentDownload {
     name: string,
     stub: Attachment,
   ): Promise<boolean> {
-    // CouchDB's ETag is the stub's digest, even for compressed data.
-    const md5 = /"([\w+/]{22}==)"/.exec(getHeader(response, 'etag') ?? '')?.[1];
+    const md5 = md5OfEtag(response);
     if (md5) return stub.digest === `md5-${md5}`;
     if (!contradictsDigest(digest, stub.digest)) return true;
     // The query names the revision, so only one of its other attachments can take this one's place.
@@ -310,13 +309,17 @@ function checkBody(response: HttpResponse, body: ResponseBody, stub: Attachment)
   const described = wasUploadedEncoded ? { ...stub, encoded_length: contentLength } : stub;
   const mismatch = findMismatch(described, { byteLength, digest }, isStoredEncoded);
   if (!mismatch) return { data, digest, mismatch };
-  const isAlteredByProxy = mismatch === 'length' || contradictsContentMd5(response, body);
+  const isAlteredByProxy = mismatch === 'length' || contradictsHeaders(response, body);
   return { data, digest, mismatch, isAlteredByProxy };
 }
 
-/** CouchDB sends `Content-MD5`, the hash of the body before it is decompressed. */
-function contradictsContentMd5(response: HttpResponse, { digest }: ResponseBody): boolean {
-  const md5 = getHeader(response, 'content-md5');
-  if (!md5 || getHeader(response, 'content-encoding')) return false;
-  return contradictsDigest(digest, `md5-${md5}`);
+/** Before version 3.4, CouchDB also sends the hash as `Content-MD5`. A proxy may hide either. */
+function contradictsHeaders(response: HttpResponse, { digest }: ResponseBody): boolean {
+  const md5 = md5OfEtag(response) ?? getHeader(response, 'content-md5');
+  return Boolean(md5) && contradictsDigest(digest, `md5-${md5}`);
+}
+
+/** CouchDB's ETag is the hash in the stub's digest, even for compressed data. */
+function md5OfEtag(response: HttpResponse): string | undefined {
+  return /"([\w+/]{22}==)"/.exec(getHeader(response, 'etag') ?? '')?.[1];
 }
