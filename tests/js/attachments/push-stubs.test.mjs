@@ -129,6 +129,23 @@ test('a rejected stub does not turn off compressed uploads', async (t) => {
   assert.deepEqual(encodings, ['gzip', 'gzip', 'gzip']);
 });
 
+test('uploads the data if CouchDB 3.5.4 rejects a whole shard because of a stub', async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withWasm);
+  await pushAndEdit(db, url);
+  await db.put({ _id: 'other' });
+  const error = { error: 'missing_stub', reason: 'Invalid attachment stub in note for front' };
+  const { rows } = await db.allDocs();
+  const errorRows = rows.map(({ id, value: { rev } }) => ({ id, rev, ...error }));
+  const action = faults.status(201, errorRows);
+  const fault = couch.faults.add({ when: hasStubs, times: Infinity, action });
+
+  const { errors, docs_written } = await db.replicate.to(url);
+
+  assert.deepEqual([fault.hits, errors, docs_written], [1, [], 2]);
+  assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
+});
+
 test('sends neither lookups nor stubs to express-pouchdb', async (t) => {
   const { database, url } = await setupPouchDBServer(t);
   const proxy = await startRecordingProxy(t, url);

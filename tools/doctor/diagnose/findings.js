@@ -162,7 +162,8 @@ const RULES = {
       text: `The server has a rate limit: it responded with 429 at about ${formatCount(rateLimit.requestsPerSecond)} requests per second.`,
       advice:
         'Upgrade your hosting plan, or send fewer requests: ' +
-        '`batch_size: 1000` with plain PouchDB, `concurrency: 1` with pouchdb-fast-sync.',
+        '`batch_size: 1000` with plain PouchDB, `concurrency: 1` with pouchdb-fast-sync. ' +
+        'With Cloudant, only the plan helps, because it counts documents.',
     }),
   },
 

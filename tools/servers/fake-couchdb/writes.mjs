@@ -5,7 +5,7 @@
 //   tree, even if that creates a conflict.
 //
 // As in CouchDB, all documents of a request are validated first and then written in order of ID.
-// An invalid attachment stub fails the entire request.
+// An invalid attachment stub fails the entire request, as it does before CouchDB 3.5.4.
 
 import { randomBytes } from 'node:crypto';
 import { resolveStubs } from './attachments.mjs';

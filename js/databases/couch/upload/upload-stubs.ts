@@ -2,8 +2,10 @@
 //
 // CouchDB ignores the digest of a stub. Each replica takes the nearest ancestor whose body it stores
 // (`make_first_doc_on_disk` in couch_db), and copies the attachment with the same name and `revpos`
-// (`merge_stubs` in couch_att). If there is none, the whole request fails with 412. PouchDB can give
-// different data the same name and `revpos`, so every ancestor that a replica may take is checked:
+// (`merge_stubs` in couch_att). If there is none, the whole request fails with 412. From CouchDB
+// 3.5.4 on, the status is 201, and each document of that shard gets a `missing_stub` row, even one
+// without stubs. PouchDB can give different data the same name and `revpos`, so every ancestor that
+// a replica may take is checked:
 //
 // - The base is the server's leaf from which the revision descends. The server reports its digests.
 // - Newer ancestors may reach the server before the upload does. The source reports their digests.

@@ -81,7 +81,7 @@ class Upload {
 
   async #mayOriginalsSucceed(error: unknown): Promise<boolean> {
     if (error instanceof RestartRequiredError || retryAfterOf(error) !== undefined) return false;
-    // This includes a 412 for a stub.
+    // This includes the 412 for a stub, before CouchDB 3.5.4.
     if (isPermanent(error)) return !(await this.#options.target.isRefusing());
     return this.#options.target.liveness.isResponding();
   }
