@@ -1,6 +1,6 @@
 // Faults for the responses that node-fetch 2 misreads on a kept-alive connection.
 
-import { gzipSync } from 'node:zlib';
+import { gzip } from '../../tools/servers/fake-couchdb/bytes.mjs';
 import { serializeBody } from '../../tools/servers/fake-couchdb/http.mjs';
 
 /**
@@ -20,7 +20,7 @@ export function chunked({ isCompressed = false, breaksOff = false } = {}) {
       ...response.headers,
       'Content-Encoding': 'gzip',
     };
-    return { ...changed, headers, body: gzipSync(serializeBody(response.body ?? '')) };
+    return { ...changed, headers, body: gzip(serializeBody(response.body ?? ''), 1) };
   }
   return { name: 'chunked', after };
 }

@@ -131,7 +131,8 @@ const HASH_HEADERS = {
 for (const [description, toHeaders] of Object.entries(HASH_HEADERS)) {
   test(`stores the original if a proxy alters every GET alike, with ${description}`, async (t) => {
     const { couch, database, url } = await setupServer(t, { docs: [makeFileDoc('a', 400_000)] });
-    function after({ headers: { ETag, ...headers }, ...response }) {
+    function after(response) {
+      const { ETag, ...headers } = response.headers;
       const body = Buffer.from(response.body);
       body[1000] ^= 1;
       return { ...response, body, headers: { ...headers, ...toHeaders(ETag) } };
