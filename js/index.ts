@@ -142,8 +142,9 @@ export async function bulkGet(
  *
  * A document is pending unless the server has confirmed all of its leaves. That includes denied
  * documents, and those that a cluster has accepted without a quorum. It also includes those that
- * were synced without the plugin, until {@link verify} or a sync whose status is observed has
- * compared them. Pulled documents do not count unless they were edited since. Only {@link verify}
+ * were synced without the plugin, until {@link verify}, or a push that has caught up, has compared
+ * them. While a push does so, the call waits, unless the server is silent for a few seconds.
+ * Pulled documents do not count unless they were edited since. Only {@link verify}
  * can find documents that the server has lost since the last sync.
  *
  * Like a checkpoint, it assumes that a filter always selects the same documents. If yours starts to

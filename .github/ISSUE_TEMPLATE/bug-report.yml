@@ -45,5 +45,5 @@ body:
     id: doctor
     attributes:
       label: Output of pouchdb-doctor
-      description: Run `npx pouchdb-doctor https://USER@HOST/DATABASE`. It asks for the password, and only reads from the server. The output contains the URL of your database.
+      description: In a clone of this repository, run `npm run doctor -- https://USER@HOST/DATABASE`. It asks for the password, and only reads from the server. The output contains the URL of your database.
       render: text

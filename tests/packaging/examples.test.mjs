@@ -148,7 +148,8 @@ test('no example destroys a database without verify()', async () => {
   const pages = [join(REPO_DIR, 'README.md'), ...listFiles([join(REPO_DIR, 'docs')], '.md')];
   for (const page of pages) {
     for (const code of (await readFile(page, 'utf8')).match(/^```[^]*?^```/gm) ?? []) {
-      if (code.includes('.destroy(')) assert.match(code, /await verify\([^]*\.destroy\(/, page);
+      if (code.includes('.destroy('))
+        assert.match(code, /await [\w.]*verify\([^]*\.destroy\(/, page);
     }
   }
 });
@@ -186,9 +187,11 @@ test('the verify() example uploads the last edit before it destroys the database
   const output = await runInNode(
     t,
     `import PouchDB from 'pouchdb';
+    import fastSync from 'pouchdb-fast-sync';
+    PouchDB.plugin(fastSync);
     const db = new PouchDB('notes').on('destroyed', () => console.log('destroyed'));
     await db.put({ _id: 'local-note' });
-    ${usage.extract('import { verify', couch)}`,
+    ${usage.extract('fastSync.verify(', couch)}`,
   );
   assert.match(output, /^destroyed\n/);
   assert.ok(couch.db('notes').get('local-note'));

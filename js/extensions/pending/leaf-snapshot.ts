@@ -7,7 +7,7 @@ import { readLocalDoc } from '../../databases/local/plugin-docs.js';
 import { findStableSeq, readAllChanges } from './read-changes.js';
 
 /** PouchDB's `purge` adds no change to the feed, but updates this document. */
-const PURGES_DOC_ID = '_local/purges';
+export const PURGES_DOC_ID = '_local/purges';
 
 /** For each document, whether each of its leaves has a body. */
 export type LeavesById = ReadonlyMap<string, ReadonlyMap<string, boolean>>;

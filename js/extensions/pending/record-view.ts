@@ -71,8 +71,8 @@ export class UploadRecordView {
     return this.#state.missing.find(leaf) !== undefined;
   }
 
-  isDenied(_leaf: RevisionRef): boolean {
-    return false;
+  isDenied(leaf: RevisionRef): boolean {
+    return Boolean(this.#state.missing.find(leaf)?.isDenied);
   }
 
   /** @param seq - The sequence of the leaf's row in the local feed. */

@@ -13,6 +13,7 @@ import { seqNumber } from '../../protocol/sequences.js';
 import type { Change, DocLeaves } from '../../protocol/types.js';
 import { getNumber, getString, isArray } from '../../util/guards.js';
 import type { Withheld } from '../pending/leaf-comparison.js';
+import { PURGES_DOC_ID } from '../pending/leaf-snapshot.js';
 import { UploadRecordView } from '../pending/record-view.js';
 import type { RemoteState } from '../pending/remote-state.js';
 
@@ -58,7 +59,7 @@ export async function createServerPurgeFinder(
 /** PouchDB lists its latest purges in a document, and counts them from 0. */
 export function createLocalPurgeFinder(local: LocalDatabase): PurgeFinder {
   return async (missing) => {
-    const doc = await readLocalDoc(local, '_local/purges');
+    const doc = await readLocalDoc(local, PURGES_DOC_ID);
     const purges = isArray(doc.purges) ? doc.purges : [];
     const isComplete = purges.length > (getNumber(doc, 'purgeSeq') ?? -1);
     const ids = new Set(purges.map((purge) => getString(purge, 'docId')));

@@ -83,7 +83,8 @@ test(
     assert.deepEqual((await verify(db, url)).missingOnRemote, [INDEX._id]);
     assert.deepEqual(await pendingUploads(db, url), [INDEX._id]);
 
-    assert.deepEqual((await verify(db, url, { repair: true })).missingOnRemote, []);
+    const repaired = await verify(db, new withWasm(url), { repair: true, push: {}, pull: {} });
+    assert.deepEqual(repaired.missingOnRemote, []);
     assert.deepEqual(await pendingUploads(db, url), []);
     assert.deepEqual(await pendingUploads(db, url, { doc_ids: [INDEX._id] }), []);
 
