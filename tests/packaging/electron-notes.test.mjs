@@ -2,34 +2,13 @@
 // Chromium and in Electron; see support/electron-notes.mjs. Each step builds on the previous one.
 
 import assert from 'node:assert/strict';
-import { randomBytes, randomUUID } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startCouchDB } from '../../tools/servers/couchdb.mjs';
-import { optionalTool } from '../compat/support/tools.mjs';
 import { waitFor } from '../support/record-events.mjs';
-import {
-  connectToRealServer,
-  createTestDatabase,
-  ServerDatabase,
-  uniqueName,
-} from '../support/server-database.mjs';
-import {
-  buildApp,
-  ELECTRON,
-  electronArgs,
-  quitApp,
-  startApp,
-  startProxy,
-} from './support/electron-notes.mjs';
-import { runCommand, writeFiles } from './support/temp-projects.mjs';
-
-/** @typedef {import('node:test').TestContext} TestContext */
-
-/** Ends a step whose condition never holds. */
-const STEP_TIMEOUT_MS = 90_000;
+import { ELECTRON, electronArgs } from './support/electron-notes.mjs';
+import { setUp, STEP_TIMEOUT_MS, testApp } from './support/electron-notes-fixture.mjs';
+import { runCommand } from './support/temp-projects.mjs';
 
 /** A denied navigation has no event. An allowed one would reach the proxy within this time. */
 const NAVIGATION_WAIT_MS = 2000;
@@ -45,184 +24,9 @@ const SERVER_NOTES = [
   { _id: 'markup', text: MARKUP },
 ];
 
-/** Operates the app's window. */
-class App {
-  /** @type {import('puppeteer-core').Page} */
-  page;
-
-  /** @type {string[]} Uncaught errors, and console errors such as violations of the CSP. */
-  errors = [];
-
-  /** @param {string} dir */
-  constructor(dir) {
-    this.dir = dir;
-  }
-
-  async start() {
-    this.page = await startApp(this.dir);
-    this.page.on('pageerror', (error) => this.errors.push(String(error)));
-    this.page.on('console', (message) => {
-      // The browser logs each failed request, such as a 404 for the first checkpoint.
-      const isFailedRequest =
-        message.text().startsWith('Failed to load resource') &&
-        message.location().url?.startsWith('http:');
-      if (message.type() === 'error' && !isFailedRequest) this.errors.push(message.text());
-    });
-  }
-
-  async quit() {
-    if (this.page) await quitApp(this.page);
-  }
-
-  /** @param {string} selector */
-  click(selector) {
-    return this.page.locator(selector).click();
-  }
-
-  /**
-   * Waits until an element is visible, and its text or value matches.
-   *
-   * @param {string} selector
-   * @param {RegExp} [pattern]
-   */
-  async see(selector, pattern = /(?:)/) {
-    const readText = `(() => {
-      const element = document.querySelector(${JSON.stringify(selector)});
-      return element?.checkVisibility() ? (element.value ?? element.innerText) : null;
-    })()`;
-    try {
-      await this.page.waitForFunction(`${readText}?.match(${pattern})`, { polling: 50 });
-    } catch (cause) {
-      const text = await this.page.evaluate('document.body.innerText');
-      throw new Error(`${selector} does not match ${pattern}. The page is:\n${text}`, { cause });
-    }
-  }
-
-  /**
-   * Fills in fields, and submits their form.
-   *
-   * @param {string} form
-   * @param {Record<string, string>} valuesById
-   */
-  async submit(form, valuesById) {
-    await this.see(`${form} button:enabled`);
-    for (const [id, value] of Object.entries(valuesById)) {
-      await this.page.$eval(`input#${id}`, (input) => input.select());
-      await this.page.focus(`#${id}`);
-      await this.page.keyboard.sendCharacter(value);
-    }
-    await this.click(`${form} button`);
-  }
-
-  /** @param {string} title */
-  async openNote(title) {
-    await this.click(`#list button::-p-text(${JSON.stringify(title)})`);
-    await this.page.waitForSelector(`[aria-current=true]::-p-text(${JSON.stringify(title)})`);
-  }
-
-  /** @param {string} text - Is added to the end of the open note. */
-  async append(text) {
-    await this.page.focus('#text');
-    await this.page.$eval('textarea', (area) => area.setSelectionRange(area.textLength, -1));
-    await this.page.keyboard.sendCharacter(text);
-  }
-
-  /**
-   * Like `append`, but holds back the editor's timer for saving. `window.saveNow()` fires it.
-   *
-   * @param {string} text
-   */
-  async appendWithoutSaving(text) {
-    await this.page.evaluate(`{
-      const { setTimeout } = window;
-      const hold = (callback) => { window.saveNow = callback; };
-      addEventListener('input', () => { window.setTimeout = hold; }, { capture: true, once: true });
-      addEventListener('input', () => { window.setTimeout = setTimeout; }, { once: true });
-    }`);
-    await this.append(text);
-  }
-
-  /** @param {string} text */
-  async createNote(text) {
-    await this.click('#new-note');
-    await this.see('#list', /Empty note/);
-    await this.see('#text', /^$/);
-    await this.append(text);
-  }
-
-  async countDatabases() {
-    return (await this.page.evaluate(() => indexedDB.databases())).length;
-  }
-
-  /** @param {RegExp} reason */
-  async assertLogoutIsRefused(reason) {
-    await this.click('#logout');
-    await this.see('#logout-problem', reason);
-    await this.click('#stay');
-    assert.equal(await this.countDatabases(), 2, 'the notes and their index');
-  }
-}
-
-/**
- * @param {TestContext} t
- * @param {string} serverUrl
- */
-async function setUp(t, serverUrl) {
-  const users = new ServerDatabase(`${serverUrl}/_users`);
-  await users.request('PUT', '').catch((error) => {
-    // 412 means that the database already exists.
-    if (error.status !== 412) throw error;
-  });
-  async function createUser() {
-    const user = { name: uniqueName(), password: randomUUID() };
-    const _id = `org.couchdb.user:${user.name}`;
-    await users.put({ _id, type: 'user', roles: [], ...user });
-    t.after(async () => users.remove(await users.get(_id)));
-    return user;
-  }
-  const user = await createUser();
-  const otherUser = await createUser();
-
-  const database = await createTestDatabase(t, await connectToRealServer(serverUrl), SERVER_NOTES);
-  await database.request('PUT', '/_security', { members: { names: [user.name, otherUser.name] } });
-  /** Saves a file as the app does, and returns its entry for the `files` of a note. */
-  async function putFile(name, content_type, data) {
-    const id = `file-${name}`;
-    await database.put({ _id: id, _attachments: { content: { content_type, data } } });
-    return { id, rev: (await database.get(id))._rev, name };
-  }
-  const files = [
-    await putFile('map.png', 'image/png', PNG_BASE64),
-    await putFile('page.html', 'text/html', btoa(MARKUP)),
-  ];
-  await database.put({ _id: 'trip', text: 'Trip', files });
-  const proxy = await startProxy(t, database.url);
-
-  const getServerNotes = () => database.leaves({ attachments: true });
-  return {
-    app: new App(await buildApp(t)),
-    user,
-    otherUser,
-    database,
-    proxy,
-    putFile,
-    /** Returns the data of a note's files in base64, with `undefined` for those that are absent. */
-    async getServerFiles(note) {
-      const docs = await getServerNotes();
-      return note.files.map(
-        ({ id }) => docs.find(({ _id }) => _id === id)?._attachments?.content.data,
-      );
-    },
-    isOnServer: async (text) => (await getServerNotes()).some((note) => note.text === text),
-    editOnServer: async (id, text) => database.put({ ...(await database.get(id)), text }),
-    async changePassword() {
-      user.password = randomUUID();
-      await users.put({ ...(await users.get(`org.couchdb.user:${user.name}`)), ...user });
-    },
-  };
-}
-
-/** @typedef {(t: TestContext, fixture: Awaited<ReturnType<typeof setUp>>) => Promise<void>} Step */
+/** @typedef {import('./support/electron-notes-fixture.mjs').Fixture} Fixture */
+/** @typedef {Fixture & Awaited<ReturnType<Fixture['createDevice']>>} DeviceFixture */
+/** @typedef {(t: import('node:test').TestContext, fixture: DeviceFixture) => Promise<void>} Step */
 
 /** @type {Record<string, Step>} */
 const STEPS = {
@@ -300,8 +104,7 @@ const STEPS = {
     })()`);
     assert.deepEqual(download, { type: 'application/octet-stream', text: MARKUP });
 
-    await writeFiles(app.dir, { 'page.html': 'another file with the same name' });
-    await (await app.page.$('input#files')).uploadFile(join(app.dir, 'page.html'));
+    await app.attach('page.html', 'another file with the same name');
     await app.see('#attachments', /page\.html\s+page\.html/);
     await waitFor(t, async () => (await database.get('trip')).files.length === 3);
     const note = await database.get('trip');
@@ -331,8 +134,7 @@ const STEPS = {
   async 'deleting one version resolves the conflict, and keeps the shared files'(t, fixture) {
     const { app, database, getServerFiles, isOnServer } = fixture;
     await app.openNote('Trip away');
-    await app.click('#delete-note');
-    await app.click('#confirm-delete');
+    await app.deleteNote();
     await app.see('#text', /^Trip here$/);
     await waitFor(t, async () => !(await isOnServer('Trip away')));
     await app.see('#status', /^Up to date$/);
@@ -355,8 +157,7 @@ const STEPS = {
 
     const receipt = await database.get('Receipt');
     await app.openNote('Receipt');
-    await app.click('#delete-note');
-    await app.click('#confirm-delete');
+    await app.deleteNote();
     await waitFor(t, async () => !(await getServerFiles(receipt)).some(Boolean));
     await app.see('#list', /^(?![^]*Receipt)/);
 
@@ -382,7 +183,7 @@ const STEPS = {
   async 'a logout is refused while offline'(_t, { app, proxy }) {
     proxy.goOffline();
     await app.appendWithoutSaving(' again');
-    await app.assertLogoutIsRefused(/upload failed/);
+    await app.assertLogoutIsRefused(/upload failed/, /^“Offline again”: not uploaded$/);
   },
 
   async 'the last keystrokes survive a restart, which needs no connection'(_t, { app, user }) {
@@ -391,8 +192,8 @@ const STEPS = {
     await app.start();
     await app.see('#list', /Offline again, then closed/);
     await app.see('#list', /Plan B/);
-    await app.see('#status', /^Sync is off$/);
-    await app.assertLogoutIsRefused(/password/);
+    await app.see('#status', /^Sync is off, 1 change not uploaded$/);
+    await app.assertLogoutIsRefused(/password/, /^“Offline again, then closed”: not uploaded$/);
     const storage = await app.page.evaluate(() => JSON.stringify(localStorage));
     assert.ok(!storage.includes(user.password));
   },
@@ -430,7 +231,7 @@ const STEPS = {
     await app.createNote('Denied');
     await app.see('#list', /Denied/);
     await app.see('#status', /^Up to date, 1 change not uploaded$/);
-    await app.assertLogoutIsRefused(/not accepted 1 change, including “Denied”/);
+    await app.assertLogoutIsRefused(/does not have/, /^“Denied”: denied by the server$/);
   },
 
   async 'a logout uploads the last keystrokes, and deletes the data'(_t, fixture) {
@@ -495,7 +296,7 @@ const MAIN_PROCESS_STEPS = {
   },
 
   async 'a second instance exits'(_t, { app }) {
-    await runCommand(ELECTRON, electronArgs(app.dir), app.dir);
+    await runCommand(ELECTRON, electronArgs(app.installation), app.installation.appDir);
     await app.see('#login');
   },
 
@@ -509,22 +310,24 @@ const MAIN_PROCESS_STEPS = {
   },
 };
 
-const { tool: couchdb, skip } = await optionalTool(startCouchDB());
+await testApp('from the first login to the last logout', async (parent, suite) => {
+  await parent.test('on one device', async (device) => {
+    const fixture = await setUp(device, suite);
+    const files = [
+      await fixture.putFile('map.png', 'image/png', PNG_BASE64),
+      await fixture.putFile('page.html', 'text/html', btoa(MARKUP)),
+    ];
+    await fixture.database.bulkDocs([...SERVER_NOTES, { _id: 'trip', text: 'Trip', files }]);
+    const deviceFixture = { ...fixture, ...(await fixture.createDevice()) };
 
-test(`the Electron example, in ${ELECTRON ? 'Electron' : 'Chromium'}`, { skip }, async (suite) => {
-  const fixture = await setUp(suite, couchdb.url);
-  suite.after(() => couchdb.stop());
-  try {
     for (const [name, step] of Object.entries({ ...STEPS, ...(ELECTRON && MAIN_PROCESS_STEPS) })) {
       let hasPassed = false;
-      await suite.test(name, { timeout: STEP_TIMEOUT_MS }, async (t) => {
-        await step(t, fixture);
-        assert.deepEqual(fixture.app.errors, []);
+      await device.test(name, { timeout: STEP_TIMEOUT_MS }, async (t) => {
+        await step(t, deviceFixture);
+        assert.deepEqual(deviceFixture.app.errors, []);
         hasPassed = true;
       });
       if (!hasPassed) break;
     }
-  } finally {
-    await fixture.app.quit();
-  }
+  });
 });

@@ -1,5 +1,5 @@
 // Shows the files of a note. They may arrive later than the note does.
-import { element } from './page.js';
+import { element, handle } from './page.js';
 
 /** The types that get a preview. SVG is not among them, because it can contain scripts. */
 const IMAGE_TYPES = ['image/gif', 'image/jpeg', 'image/png', 'image/webp'];
@@ -10,22 +10,41 @@ const LABELS = { waiting: 'not downloaded yet', deleted: 'deleted' };
 /** Identifies the files that are shown, so that they are not loaded again for each edit. */
 let shownKey;
 
-/** Shows a download link for each file of a note, or none if there is no note. */
-export async function showAttachments(notebook, note) {
-  const files = note?.files ? await notebook.withStates(note.files) : [];
+/** Counts the calls, so that a slow one does not replace the result of a later one. */
+let latestCall = 0;
+
+export function clearAttachments() {
+  latestCall++;
+  shownKey = undefined;
+  for (const link of element('attachments').querySelectorAll('a')) URL.revokeObjectURL(link.href);
+  element('attachments').replaceChildren();
+}
+
+/** Shows a download link for each file of a note, and a button that calls `onRemove(file)`. */
+export async function showAttachments(notebook, note, onRemove) {
+  if (!note?.files?.length) return clearAttachments();
+  const call = ++latestCall;
+  const files = (await notebook.withStates(note.files)).map((file) => ({
+    ...file,
+    label: LABELS[file.state] ?? notebook.sync.refusals.get(file.id),
+  }));
   const key = JSON.stringify(files);
   if (key === shownKey) return;
+  const contents = await Promise.all(
+    files.map((file) => (file.state === 'stored' ? notebook.readFile(file) : undefined)),
+  );
+  if (call !== latestCall) return;
 
-  const items = [];
-  for (const file of files) {
-    const item = document.createElement('li');
-    if (file.state === 'stored') item.append(createLink(file.name, await notebook.readFile(file)));
-    else item.append(`${file.name} (${LABELS[file.state]})`);
-    items.push(item);
-  }
-  for (const link of element('attachments').querySelectorAll('a')) URL.revokeObjectURL(link.href);
-  element('attachments').replaceChildren(...items);
+  clearAttachments();
   shownKey = key;
+  for (const [index, file] of files.entries()) {
+    const item = element('attachments').appendChild(document.createElement('li'));
+    item.append(contents[index] ? createLink(file.name, contents[index]) : file.name);
+    if (file.label) item.append(` (${file.label})`);
+    const button = item.appendChild(document.createElement('button'));
+    button.title = button.ariaLabel = `Remove ${file.name}`;
+    handle(button, 'click', () => onRemove(file));
+  }
 }
 
 function createLink(name, content) {

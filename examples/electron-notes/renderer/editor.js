@@ -1,72 +1,55 @@
-// The list of notes, and the editor for the open note.
-import { showAttachments } from './attachments.js';
-import { titleOf } from './notebook.js';
-import { element, handle, resetField, showError } from './page.js';
+// The editor for the open note.
+import { clearAttachments, showAttachments } from './attachments.js';
+import { onNoteChosen, showList } from './list.js';
+import { confirmDeletion, element, handle, resetField, showError } from './page.js';
+import { createQueue } from './queue.js';
 
 /** Each save creates a revision, so the keystrokes of this period are saved together. */
 const SAVE_DELAY_MS = 1000;
 
-/** A first sync brings thousands of changes in a few seconds, too many to show one by one. */
-const REFRESH_DELAY_MS = 200;
-
 const textArea = element('text');
 
+/**
+ * Runs the user's actions in their order, so that each starts from the revision that the last one
+ * has saved. Only their writes may wait for the database here, or a sync would delay each click.
+ */
+const enqueue = createQueue();
+
 let notebook;
-let feed;
-let listedNotes = [];
 
 /** The revision that the text area is based on, if a note is open. */
 let openNote;
 let hasUnsavedText = false;
-let noteToDelete;
-
 let saveTimer;
-let refreshTimer;
-let lastTask = Promise.resolve();
 
 /** Shows a notebook, and saves the text that was left unsaved when its window was closed. */
 export function openEditor(newNotebook) {
   notebook = newNotebook;
-  feed = notebook.watch().on('change', scheduleRefresh).on('error', showError);
+  notebook.addEventListener('change', scheduleRefresh);
+  notebook.sync.addEventListener('refusals', scheduleRefresh);
   return enqueue(async () => {
+    await notebook.open(showError);
     const draft = JSON.parse(localStorage.getItem(draftKey()));
-    if (draft) {
-      show(draft);
-      hasUnsavedText = true;
-      await saveText();
-    }
-    await refresh();
+    if (!draft) return;
+    show(draft);
+    hasUnsavedText = true;
+    await saveText();
   });
 }
 
 /** Resolves once everything that the user has entered is in the local database. */
 export const saveEdits = () => enqueue(saveText);
 
-/**
- * Saves the open note, awaits `beforeClose()`, and removes the notes from the page. The user cannot
- * edit meanwhile. If anything fails, the editor stays open.
- */
-export function closeEditor(beforeClose) {
+/** Saves the open note, and closes the notebook. If saving fails, the editor stays open. */
+export function closeEditor() {
   return enqueue(async () => {
-    element('workspace').inert = true;
-    try {
-      await saveText();
-      await beforeClose?.();
-      feed.cancel();
-      notebook = undefined;
-      show(undefined);
-      await refresh();
-    } finally {
-      element('workspace').inert = false;
-    }
+    await saveText();
+    const closing = notebook.close();
+    notebook = undefined;
+    show(undefined);
+    refresh();
+    await closing;
   });
-}
-
-/** Runs tasks one at a time, so that each starts from the revision that the last one has saved. */
-function enqueue(task) {
-  const result = lastTask.then(task);
-  lastTask = result.catch(() => {});
-  return result;
 }
 
 const draftKey = () => `draft ${notebook.id}`;
@@ -89,21 +72,17 @@ async function saveText() {
 }
 
 function scheduleRefresh() {
-  refreshTimer ??= setTimeout(() => {
-    refreshTimer = undefined;
-    enqueue(refresh).catch(showError);
-  }, REFRESH_DELAY_MS);
+  enqueue(refresh).catch(showError);
 }
 
-async function refresh() {
-  listedNotes = (await notebook?.list()) ?? [];
-  const versions = listedNotes.filter(({ _id }) => _id === openNote?._id);
+function refresh() {
+  const versions = notebook?.versionsOf(openNote?._id) ?? [];
   const isOutdated = openNote && !versions.some(isOpen);
   // Unsaved text is never replaced. Saving it creates a conflict, which keeps both edits.
   if (isOutdated && !hasUnsavedText) show(versions[0]);
   element('conflict').hidden = versions.length < 2;
-  showList();
-  await showAttachments(notebook, openNote);
+  showList(notebook?.list() ?? [], isOpen);
+  showAttachments(notebook, openNote, removeFile).catch(showError);
 }
 
 const isOpen = ({ _id, _rev }) => _id === openNote?._id && _rev === openNote._rev;
@@ -117,29 +96,35 @@ function show(note) {
   if (isSameDocument) {
     textArea.setSelectionRange(selectionStart, selectionEnd);
     textArea.scrollTop = scrollTop;
-  }
-}
-
-/** Reuses the buttons, because replacing them would drop the focus and a click in progress. */
-function showList() {
-  const list = element('list');
-  while (list.children.length > listedNotes.length) list.lastChild.remove();
-  const versionsById = Map.groupBy(listedNotes, ({ _id }) => _id);
-  const buttons = [...list.children];
-  for (const [index, note] of listedNotes.entries()) {
-    const button = buttons[index] ?? list.appendChild(document.createElement('button'));
-    const prefix = versionsById.get(note._id).length > 1 ? 'Conflict: ' : '';
-    button.value = index;
-    button.textContent = prefix + titleOf(note);
-    button.ariaCurrent = String(isOpen(note));
+  } else {
+    clearAttachments();
   }
 }
 
 async function switchTo(note) {
   await saveText();
-  show(note);
+  if (!isOpen(note)) show(note);
+  // If the note has changed since it was listed, this shows its new revision.
+  refresh();
   textArea.focus();
-  await refresh();
+}
+
+/** A remote change can close a note while a dialog is shown. */
+function assertStillOpen(note) {
+  if (!note || note._id !== openNote?._id)
+    throw new Error('The note was deleted on another device.');
+}
+
+async function removeFile({ id, name }) {
+  const note = openNote;
+  if (!(await confirmDeletion(`Delete “${name}”?`, 'It will be deleted on all of your devices.')))
+    return;
+  await enqueue(async () => {
+    assertStillOpen(note);
+    const { files = [] } = openNote;
+    await save({ files: files.filter((file) => file.id !== id) });
+    await notebook.removeUnusedFiles(files);
+  });
 }
 
 handle(textArea, 'input', () => {
@@ -151,10 +136,7 @@ handle(textArea, 'input', () => {
   storeDraft();
 });
 
-handle(element('list'), 'click', async ({ target }) => {
-  const note = listedNotes[target.value];
-  if (note && !isOpen(note)) await enqueue(() => switchTo(note));
-});
+onNoteChosen((note) => enqueue(() => switchTo(note)));
 
 handle(element('new-note'), 'click', () =>
   enqueue(async () => switchTo(await notebook.save({ _id: crypto.randomUUID(), text: '' }))),
@@ -166,7 +148,7 @@ handle(element('files'), 'change', ({ target }) => {
   const files = [...target.files];
   target.value = '';
   return enqueue(async () => {
-    if (!openNote) throw new Error('The note was deleted on another device.');
+    assertStillOpen(openNote);
     for (const file of files) {
       const saved = await notebook.saveFile(file);
       await save({ files: [...(openNote.files ?? []), saved] });
@@ -175,13 +157,12 @@ handle(element('files'), 'change', ({ target }) => {
 });
 
 handle(element('delete-note'), 'click', async () => {
-  await saveEdits();
-  // A remote change can replace the open note while the dialog is shown.
-  noteToDelete = openNote;
-  element('delete-dialog').showModal();
-});
-
-handle(element('confirm-delete'), 'click', () => {
-  element('delete-dialog').close();
-  return enqueue(() => notebook.remove(noteToDelete));
+  // A remote change can replace the open note while the dialog is shown. That edit is then kept.
+  const note = await enqueue(() => saveText().then(() => openNote));
+  if (!note) return;
+  const [question, effect] =
+    notebook.versionsOf(note._id).length > 1
+      ? ['Delete this version?', 'Its files move to a version that you keep.']
+      : ['Delete this note?', 'It will be deleted with its files, on all of your devices.'];
+  if (await confirmDeletion(question, effect)) await enqueue(() => notebook.remove(note));
 });

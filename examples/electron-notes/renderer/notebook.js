@@ -1,58 +1,50 @@
-// The local database of one account, and its sync. This file has all calls to PouchDB.
+// The notes and files of one account, in its local database.
 //
 // Each file is a document of its own, which is never edited. A revision is synced as a whole, so
 // the text of a note would otherwise wait for its attachments.
 import PouchDB from 'pouchdb-browser';
-import fastSync, { pendingUploads, verify } from 'pouchdb-fast-sync';
-import find from 'pouchdb-find';
-
-PouchDB.plugin(fastSync);
-PouchDB.plugin(find);
+import { ancestryAfter, ancestryOfSave, isForgottenAncestor } from './ancestry.js';
+import { createQueue } from './queue.js';
+import { Sync } from './sync.js';
 
 /** The name of the only attachment of a file's document. */
 const CONTENT = 'content';
 
-/**
- * How many of the most recently changed documents a new device fetches first. It is several times
- * the notes that fit into the window, because files count too, and shards make the order approximate.
- */
-const FIRST_DOC_COUNT = 200;
+/** A first sync brings thousands of changes in a few seconds, too many to read one by one. */
+const READ_DELAY_MS = 200;
 
 /**
- * @typedef {{ url: string, name: string }} Account The URL of a database, and a user name.
  * @typedef {{ id: string, rev: string, name: string }} FileRef Refers to the document of a file.
  * @typedef {{ _id: string, _rev: string, files?: FileRef[], text: string, editedAt?: number }}
- *   Note One leaf revision of a document.
+ *   Note One version of a note: a leaf revision of its document.
  */
 
-/**
- * Returns the remote database, after checking that the user may read it. The password is sent with
- * each request, and is only kept in memory. A session cookie would be cross-site on `file://`.
- *
- * @param {Account} account
- * @param {string} password
- */
-export async function connect({ url, name }, password) {
-  const remote = new PouchDB(url, { skip_setup: true, auth: { username: name, password } });
-  try {
-    await remote.allDocs({ limit: 0 });
-  } catch (error) {
-    throw new Error(`Could not log in: ${error.message}`, { cause: error });
-  }
-  return remote;
-}
+/** Keeps the notes in memory, so that showing one never waits for the database. Emits `change`. */
+export class Notebook extends EventTarget {
+  /** @type {Sync} */
+  sync;
 
-export class Notebook {
   #db;
-  #hasIndex = false;
-  #remote;
-  #sync;
+  #controller = new AbortController();
+  #feed;
+  #readTimer;
+  #enqueueRead = createQueue();
+  #lastSeq = 0;
 
-  /** @param {Account} account */
-  constructor({ url, name }) {
+  /** @type {Map<string, Note[]>} */
+  #versionsById = new Map();
+
+  /** The revisions that this window has saved, and not edited since. */
+  #ownRevs = new Set();
+
+  /** @param {import('./server.js').Account} account */
+  constructor(account) {
+    super();
     // With a shared database, the next user would see these notes, and upload them.
     // The URL must be encoded, because PouchDB takes any name with `://` for a remote database.
+    const { name, url } = account;
     this.#db = new PouchDB(`notes ${encodeURIComponent(name)} ${encodeURIComponent(url)}`);
+    this.sync = new Sync(this.#db, account);
   }
 
   /** Identifies the account. */
@@ -60,40 +52,50 @@ export class Notebook {
     return this.#db.name;
   }
 
-  /**
-   * Returns the notes, most recently edited first. A document with conflicts has one entry for each
-   * leaf, so that no edit is hidden.
-   *
-   * @returns {Promise<Note[]>}
-   */
-  async list() {
-    // `find()` does not return conflicts.
-    const keys = await this.#findNewestIds();
-    const { rows } = await this.#db.allDocs({ keys, include_docs: true, conflicts: true });
-    const notes = [];
-    for (const { doc } of rows) {
-      if (!doc) continue; // It has just been deleted.
-      const { _conflicts = [], ...winner } = doc;
-      const leaves = [winner];
-      for (const rev of _conflicts) leaves.push(await this.#db.get(doc._id, { rev }));
-      leaves.sort((a, b) => (b.editedAt ?? 0) - (a.editedAt ?? 0));
-      notes.push(...leaves);
-    }
-    return notes.filter(({ text }) => typeof text === 'string');
+  /** Aborts when the notebook is closed. */
+  get signal() {
+    return this.#controller.signal;
   }
 
-  async #findNewestIds() {
-    if (!this.#hasIndex) await this.#db.createIndex({ index: { fields: ['editedAt'] } });
-    this.#hasIndex = true;
-    const { docs } = await this.#db.find({
-      // In PouchDB, this includes the documents without the field.
-      selector: { editedAt: { $gte: null } },
-      sort: [{ editedAt: 'desc' }],
-      fields: ['_id'],
-      // Without this property, the limit is 25.
-      limit: undefined,
+  /** Reads the notes, and follows the local and the downloaded changes until `close()`. */
+  async open(onError) {
+    this.#feed = this.#db.changes({ live: true, since: 'now', return_docs: false });
+    this.#feed.on('error', onError).on('change', () => {
+      this.#readTimer ??= setTimeout(() => {
+        this.#readTimer = undefined;
+        this.#readChanges().catch(onError);
+      }, READ_DELAY_MS);
     });
-    return docs.map(({ _id }) => _id);
+    await this.#readChanges();
+  }
+
+  async close() {
+    this.#controller.abort();
+    this.sync.stop();
+    this.#feed.cancel();
+    clearTimeout(this.#readTimer);
+    await this.#enqueueRead(() => this.#versionsById.clear());
+  }
+
+  /** Deletes the local database, with any edits that are not uploaded. Call `close()` first. */
+  destroy() {
+    return this.#db.destroy();
+  }
+
+  /** Returns the versions of each note. The most recently edited come first. */
+  list() {
+    const notes = [...this.#versionsById.values()];
+    return notes.sort(([a], [b]) => newestFirst(a, b));
+  }
+
+  /** Returns one version of a note, several if it has a conflict, and none if it is deleted. */
+  versionsOf(id) {
+    return this.#versionsById.get(id) ?? [];
+  }
+
+  /** Returns the note with this ID, or that has the file with this ID. */
+  findNote(id) {
+    return this.versionsOf(id)[0] ?? this.#findNoteWithFile(id);
   }
 
   /**
@@ -103,25 +105,31 @@ export class Notebook {
    * @returns {Promise<Note>}
    */
   async save(note) {
-    const { id, rev } = await this.#db.put({ ...note, editedAt: Date.now() }, { force: true });
-    return this.#db.get(id, { rev });
+    const ancestry = ancestryOfSave(note, this.#ownRevs.delete(note._rev));
+    const doc = { ...note, ancestry, editedAt: Date.now() };
+    const { rev } = await this.#db.put(doc, { force: true });
+    this.#ownRevs.add(rev);
+    await this.#readChanges();
+    return { ...doc, _rev: rev };
   }
 
-  /**
-   * Deletes one leaf, and the files that no other version has. Edits that the user has not seen yet
-   * are kept.
-   */
-  async remove({ _id, _rev, files = [] }) {
-    await this.#removeLeaf(_id, _rev);
-    const keptFiles = (await this.list()).flatMap((note) => note.files ?? []);
-    for (const { id, rev } of files) {
-      if (!keptFiles.some((file) => file.id === id)) await this.#removeLeaf(id, rev);
+  /** Deletes one version. Its files move to another one, or are deleted with the last one. */
+  async remove(note) {
+    const { _id, _rev, files = [] } = note;
+    await this.#readChanges();
+    const survivor = this.versionsOf(_id).find((version) => version._rev !== _rev);
+    // Another device may be deleting the survivor, and keeping this version. Its deletion does not
+    // affect a new revision. Without `force`, devices that choose alike write the same revision.
+    if (survivor) {
+      await this.#db.put({
+        ...survivor,
+        ancestry: ancestryAfter(survivor),
+        files: [...(survivor.files ?? []), ...files.filter(({ id }) => !hasFile(survivor, id))],
+        discardedRev: _rev,
+      });
     }
-  }
-
-  /** With `force`, this also works for a file that is not downloaded yet. */
-  async #removeLeaf(_id, _rev) {
-    await this.#db.put({ _id, _rev, _deleted: true }, { force: true });
+    await this.#removeLeaf({ _id, _rev, ancestry: ancestryAfter(note) });
+    await this.removeUnusedFiles(files);
   }
 
   /**
@@ -133,6 +141,14 @@ export class Notebook {
     const doc = { _id: `file-${crypto.randomUUID()}`, _attachments: { [CONTENT]: content } };
     const { id, rev } = await this.#db.put(doc);
     return { id, rev, name: file.name };
+  }
+
+  /** @param {FileRef[]} files Are deleted, unless a version of a note still has them. */
+  async removeUnusedFiles(files) {
+    await this.#readChanges();
+    for (const { id, rev } of files) {
+      if (!this.#findNoteWithFile(id)) await this.#removeLeaf({ _id: id, _rev: rev });
+    }
   }
 
   /**
@@ -154,59 +170,49 @@ export class Notebook {
     return this.#db.getAttachment(id, CONTENT, { rev });
   }
 
-  /** Returns a feed of the local and the downloaded changes, which the caller must cancel. */
-  watch() {
-    return this.#db.changes({ live: true, since: 'now', return_docs: false });
+  #findNoteWithFile(id) {
+    return [...this.#versionsById.values()].flat().find((note) => hasFile(note, id));
   }
 
-  /**
-   * Syncs until `stopSync()` is called. Rejects if the sync cannot continue by itself, for example
-   * with status 401 after the password has changed.
-   */
-  async sync(remote, onStatus) {
-    this.stopSync();
-    this.#remote = remote;
-    // `watch()` also reports the `first` documents, so the list needs no listener for that event.
-    const options = { first: { limit: FIRST_DOC_COUNT }, filesLast: true };
-    this.#sync = this.#db.sync(remote, { live: true, retry: true, fastSync: options });
-    this.#sync.on('status', onStatus);
-    await this.#sync;
+  /** With `force`, this also works for a file that is not downloaded yet. */
+  async #removeLeaf(fields) {
+    await this.#db.put({ ...fields, _deleted: true }, { force: true });
   }
 
-  stopSync() {
-    this.#sync?.removeAllListeners('status');
-    this.#sync?.cancel();
+  /** Brings the notes in memory up to date. */
+  #readChanges() {
+    return this.#enqueueRead(async () => {
+      const options = { since: this.#lastSeq, style: 'all_docs', include_docs: true };
+      const { results, last_seq } = await this.#db.changes(options);
+      for (const { id, doc, changes } of results) {
+        const leaves = changes.length > 1 ? await this.#readLeaves(id) : [doc];
+        const versions = leaves.filter((leaf) => !leaf._deleted && typeof leaf.text === 'string');
+        if (versions.length > 0) this.#versionsById.set(id, versions.sort(newestFirst));
+        else this.#versionsById.delete(id);
+      }
+      this.#lastSeq = last_seq;
+      this.dispatchEvent(new Event('change'));
+    });
   }
 
-  /** Uploads everything that the server lacks. Rejects unless the server then has every edit. */
-  async uploadAll() {
-    if (!this.#remote) throw new Error('Enter your password first.');
-    // The empty `doc_ids` skips downloads.
-    const options = { repair: true, pull: { doc_ids: [] } };
-    const { missingOnRemote } = await verify(this.#db, this.#remote, options);
-    await this.#throwIfAny(missingOnRemote);
-  }
-
-  /** Deletes the local database. Rejects instead unless `verify()` finds every edit on the server. */
-  async destroy() {
-    await this.uploadAll();
-    // An edit may have been saved during that comparison.
-    await this.#throwIfAny(await pendingUploads(this.#db, this.#remote));
-    await this.#db.destroy();
-  }
-
-  async #throwIfAny(unconfirmedIds) {
-    if (unconfirmedIds.length === 0) return;
-    const isUnconfirmed = ({ _id, files = [] }) =>
-      unconfirmedIds.includes(_id) || files.some(({ id }) => unconfirmedIds.includes(id));
-    const note = (await this.list()).find(isUnconfirmed);
-    const example = note ? `, including “${titleOf(note)}”` : '';
-    throw new Error(
-      `The server has not accepted ${countChanges(unconfirmedIds.length)}${example}.`,
-    );
+  /** Returns the leaves of a document, after deleting those that only seem to be conflicts. */
+  async #readLeaves(id) {
+    const rows = await this.#db.get(id, { open_revs: 'all', revs: true });
+    const leaves = rows.flatMap(({ ok }) => ok ?? []);
+    const current = [];
+    for (const { _revisions, ...leaf } of leaves) {
+      const isOld = !leaf._deleted && leaves.some((other) => isForgottenAncestor(leaf, other));
+      if (isOld) await this.#removeLeaf({ _id: id, _rev: leaf._rev });
+      else current.push(leaf);
+    }
+    return current;
   }
 }
 
-export const titleOf = ({ text }) => text.trim().split('\n', 1)[0].slice(0, 80) || 'Empty note';
+const hasFile = ({ files = [] }, id) => files.some((file) => file.id === id);
 
-export const countChanges = (count) => (count === 1 ? '1 change' : `${count} changes`);
+/** The order is the same on each device. Notes without a time come last. */
+const newestFirst = (a, b) =>
+  (b.editedAt ?? -1) - (a.editedAt ?? -1) || (a._id + a._rev < b._id + b._rev ? 1 : -1);
+
+export const titleOf = ({ text }) => text.trim().split('\n', 1)[0].slice(0, 80) || 'Empty note';

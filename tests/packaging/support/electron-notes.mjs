@@ -40,7 +40,7 @@ export async function buildApp(t) {
 
   // The build uses the packages of the fixtures, which must be the ones that the example asks for.
   const { devDependencies } = JSON.parse(await readFile(join(appDir, 'package.json'), 'utf8'));
-  for (const name of ['esbuild', 'events', 'pouchdb-browser', 'pouchdb-find']) {
+  for (const name of ['esbuild', 'events', 'pouchdb-browser']) {
     const { version } = JSON.parse(await readDependencyFile(`${name}/package.json`));
     assert.equal(devDependencies[name], version, name);
   }
@@ -48,17 +48,16 @@ export async function buildApp(t) {
   return appDir;
 }
 
-/** @param {string} appDir */
-const profileDirOf = (appDir) => join(appDir, 'profile');
+/** @typedef {{ appDir: string, profileDir: string }} Installation */
 
-/** @param {string} appDir */
-export const electronArgs = (appDir) => [appDir, `--user-data-dir=${profileDirOf(appDir)}`];
+/** @param {Installation} installation */
+export const electronArgs = ({ appDir, profileDir }) => [appDir, `--user-data-dir=${profileDir}`];
 
-/** @param {string} appDir */
-async function startInElectron(appDir) {
+/** @param {Installation} installation */
+async function startInElectron(installation) {
   const browser = await launch({
     executablePath: ELECTRON,
-    args: [...electronArgs(appDir), '--remote-debugging-port=0'],
+    args: [...electronArgs(installation), '--remote-debugging-port=0'],
     ignoreDefaultArgs: true,
     defaultViewport: null,
     dumpio: true,
@@ -71,15 +70,15 @@ async function startInElectron(appDir) {
   return page;
 }
 
-/** @param {string} appDir */
-async function startInChromium(appDir) {
-  const browser = await startChromium({ userDataDir: profileDirOf(appDir) });
+/** @param {Installation} installation */
+async function startInChromium({ appDir, profileDir }) {
+  const browser = await startChromium({ userDataDir: profileDir });
   const page = await browser.newPage();
   await page.goto(pathToFileURL(join(appDir, 'renderer', 'index.html')).href);
   return page;
 }
 
-/** Starts the app, always with the same profile, and returns its page. */
+/** Starts the app, and returns its page. */
 export const startApp = ELECTRON ? startInElectron : startInChromium;
 
 /**
@@ -112,6 +111,8 @@ export async function startProxy(t, databaseUrl) {
   let isOnline = true;
   /** @type {{ pattern: RegExp, released: Promise<void> } | undefined} */
   let held;
+  /** @type {(request: import('node:http').IncomingMessage) => number | false} */
+  let errorStatusOf = () => false;
 
   /**
    * @param {import('node:http').IncomingMessage} request
@@ -123,6 +124,13 @@ export async function startProxy(t, databaseUrl) {
     if (!isOnline) throw new Error('offline');
     if (method === 'OPTIONS') {
       response.writeHead(204, corsHeaders).end();
+      return;
+    }
+    const errorStatus = errorStatusOf(request);
+    if (errorStatus) {
+      await once(request.resume(), 'end');
+      response.writeHead(errorStatus, { ...corsHeaders, 'content-type': 'text/html' });
+      response.end(`<html><h1>${errorStatus}</h1></html>`);
       return;
     }
     if (held?.pattern.test(path)) await held.released;
@@ -164,6 +172,14 @@ export async function startProxy(t, databaseUrl) {
       });
       held = { pattern, released };
       return release;
+    },
+    /**
+     * Responds with a page of HTML, as nginx does, to the requests for which there is a status.
+     *
+     * @param {typeof errorStatusOf} statusOf
+     */
+    sendErrorPages(statusOf) {
+      errorStatusOf = statusOf;
     },
     goOffline() {
       isOnline = false;
