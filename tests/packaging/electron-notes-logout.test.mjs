@@ -31,20 +31,25 @@ await testScenarios('the logout', {
     assert.match((await getProgress()).join('\n'), /^Checked 50\b/m);
   },
 
-  async 'it reports a server that never responds, and can be cancelled'(t, fixture) {
+  async 'it ends if the server never responds, and the notes can be kept'(_t, { startDevice }) {
+    const { app, proxy } = await startDevice();
+    proxy.hold(/./);
+    await app.click('#logout');
+    await app.see('#logout-problem', /cannot be reached/);
+    await app.click('#keep-notes');
+    await assertLoggedOut(app, 1);
+  },
+
+  async 'it reports a server that stops responding, and can be cancelled'(t, fixture) {
     const { app, proxy } = await fixture.startDevice();
-    const release = proxy.hold(/./);
+    const release = proxy.hold(/^(?!.*_all_docs)/);
     await app.click('#logout');
     await app.see('#logout-problem', /does not respond/);
     await app.click('#stay');
     release();
     await app.createNote('Still here');
     await waitFor(t, () => fixture.isOnServer('Still here'));
-
-    proxy.hold(/./);
-    await app.click('#logout');
-    await app.click('#keep-notes');
-    await assertLoggedOut(app, 1);
+    await app.see('#status', /^Up to date$/);
   },
 
   async 'it names all denied notes, which the user can discard'(_t, fixture) {

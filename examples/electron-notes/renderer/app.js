@@ -3,7 +3,7 @@ import { openEditor } from './editor.js';
 import { logOut } from './logout.js';
 import { Notebook } from './notebook.js';
 import { element, handle, resetField, showError, whileDisabled } from './page.js';
-import { checkLogin, normalizeUrl } from './server.js';
+import { checkAccess, explain, normalizeUrl } from './server.js';
 import { showStatus } from './status.js';
 
 /** The key in localStorage of the database URL and the user name. The password is never stored. */
@@ -32,6 +32,14 @@ function forgetAccount() {
   resetField(element('resume-password'));
   element('status').textContent = '';
   showScreen();
+}
+
+async function checkLogin(candidate, password) {
+  try {
+    await checkAccess(candidate, password);
+  } catch (error) {
+    throw new Error(`Could not log in. ${explain(error)}`, { cause: error });
+  }
 }
 
 async function logIn() {

@@ -85,9 +85,9 @@ function describe(id) {
   const note = notebook.findNote(id);
   const file = note?.files?.find((candidate) => candidate.id === id);
   const title = note ? `“${titleOf(note)}”` : 'A deleted note or file';
-  const reason = purgedIds.includes(id)
-    ? 'may have been erased on the server'
-    : (notebook.sync.refusals.get(id) ?? 'not uploaded');
+  const reason =
+    notebook.sync.refusals.get(id) ??
+    (purgedIds.includes(id) ? 'may have been erased on the server' : 'not uploaded');
   return `${file ? `“${file.name}” in ` : ''}${title}: ${reason}`;
 }
 

@@ -7,7 +7,7 @@ import PouchDB from 'pouchdb-browser';
 const LOCAL_HOSTS = ['localhost', '127.0.0.1'];
 
 /** PouchDB has no timeout, and a browser waits for minutes. */
-const LOGIN_TIMEOUT_MS = 8000;
+const CHECK_TIMEOUT_MS = 8000;
 
 /** By HTTP status, or by the plugin's error code. */
 const EXPLANATIONS = {
@@ -44,18 +44,14 @@ export function normalizeUrl(text) {
 export const openRemote = ({ url, name }, password, options) =>
   new PouchDB(url, { skip_setup: true, auth: { username: name, password }, ...options });
 
-/** Rejects unless the user may read the database. */
-export async function checkLogin(account, password) {
-  const signal = AbortSignal.timeout(LOGIN_TIMEOUT_MS);
+/** Rejects within seconds unless the user can read the database. */
+export async function checkAccess(account, password) {
+  const signal = AbortSignal.timeout(CHECK_TIMEOUT_MS);
   async function fetchOrThrow(url, options) {
     const response = await fetch(url, { ...options, signal });
     // PouchDB would lose the status of a response that is not JSON.
     if (!response.ok) throw Object.assign(new Error(url), { status: response.status });
     return response;
   }
-  try {
-    await openRemote(account, password, { fetch: fetchOrThrow }).allDocs({ limit: 0 });
-  } catch (error) {
-    throw new Error(`Could not log in. ${explain(error)}`, { cause: error });
-  }
+  await openRemote(account, password, { fetch: fetchOrThrow }).allDocs({ limit: 0 });
 }

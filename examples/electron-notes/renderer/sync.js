@@ -1,7 +1,7 @@
 // The sync of one account. This file has all calls to the plugin.
 import PouchDB from 'pouchdb-browser';
 import fastSync, { pendingUploads } from 'pouchdb-fast-sync';
-import { openRemote } from './server.js';
+import { checkAccess, openRemote } from './server.js';
 
 PouchDB.plugin(fastSync);
 
@@ -75,9 +75,11 @@ export class Sync extends EventTarget {
   /**
    * Compares all documents with the server, uploads what it lacks, and reports what it still lacks.
    *
-   * @param {import('pouchdb-fast-sync').VerifyOptions & { doc_ids?: string[] }} options
+   * @param {import('pouchdb-fast-sync').SyncVerifyOptions} options
    */
-  repair(options) {
+  async repair(options) {
+    // `verify()` keeps trying for much longer than a user would wait.
+    await checkAccess(this.#account, this.#password);
     // The empty `doc_ids` skips downloads.
     return this.#replication.fastSync.verify({ ...options, repair: true, pull: { doc_ids: [] } });
   }
