@@ -20,11 +20,11 @@ await testScenarios('the connection', {
   async 'a failed login is explained in words for users'(_t, { createDevice }) {
     const { app, proxy, logIn } = await createDevice();
     await app.start();
-    for (const [status, message] of [
-      [502, UNREACHABLE],
-      [404, /no database at this URL/],
-      [200, UNREACHABLE],
-      [401, /password is incorrect/],
+    for (const { status, message } of [
+      { status: 502, message: UNREACHABLE },
+      { status: 404, message: /no database at this URL/ },
+      { status: 200, message: UNREACHABLE },
+      { status: 401, message: /password is incorrect/ },
     ]) {
       proxy.sendErrorPages(() => status);
       await logIn();

@@ -6,19 +6,20 @@ import { testScenarios } from './support/electron-notes-fixture.mjs';
 
 /** Keeps all reads and writes waiting, as a large write does, until the returned function runs. */
 async function occupyDatabase({ page }) {
-  await page.evaluate(async () => {
-    const { name } = (await indexedDB.databases()).find((db) => !db.name.includes('mrview'));
+  const lock = await page.evaluateHandle(async () => {
+    const [{ name }] = await indexedDB.databases();
     const request = indexedDB.open(name);
     await new Promise((resolve) => request.addEventListener('success', resolve));
     const db = request.result;
     const store = db.transaction(db.objectStoreNames, 'readwrite').objectStore('meta-store');
-    window.isOccupied = true;
+    const state = { isHeld: true };
     (function keepBusy() {
-      if (window.isOccupied) store.count().onsuccess = keepBusy;
+      if (state.isHeld) store.count().onsuccess = keepBusy;
       else db.close();
     })();
+    return state;
   });
-  return () => page.evaluate('isOccupied = false');
+  return () => lock.evaluate((state) => (state.isHeld = false));
 }
 
 await testScenarios('editing', {
