@@ -144,7 +144,7 @@ export default defineConfig(
     },
   },
   // These files work without the features, or their callers do.
-  { files: ['js/api/verify.ts'], rules: baselineRule('aborting') },
+  { files: ['js/extensions/verify/comparison.ts'], rules: baselineRule('aborting') },
   { files: ['js/platform/gzip.ts'], rules: baselineRule('compression-streams', 'streams') },
   {
     files: ['js/pouchdb-internals/adapters/per-tab-sequences.ts', 'js/util/web-locks.ts'],

@@ -75,6 +75,12 @@ export default {
       to: { path: '^js/extensions/', pathNot: '^js/extensions/($1|pending|status)/' },
     },
     {
+      name: 'verify-only-uses-uploads',
+      severity: 'error',
+      from: { path: '^js/extensions/verify/' },
+      to: { path: '^js/extensions/', pathNot: '^js/extensions/(verify|pending|compression)/' },
+    },
+    {
       name: 'pending-only-for-status-and-verify',
       severity: 'error',
       from: { path: '^js/extensions/', pathNot: '^js/extensions/(pending|status|verify)/' },

@@ -109,7 +109,7 @@ async function runInWorkers({ urls, auth, mode }, listener, signal) {
     };
   } finally {
     signal.removeEventListener('abort', onAbort);
-    await Promise.all([...workers.values()].map((worker) => worker.dispose()));
+    for (const worker of workers.values()) worker.terminate(signal.reason);
   }
 }
 
@@ -169,12 +169,5 @@ class VariantWorker {
   terminate(reason) {
     this.#worker.terminate();
     this.#client.close(reason);
-  }
-
-  /** Stops the worker and deletes its database. */
-  async dispose() {
-    // This fails if the worker was terminated, which leaves the database to `withTemporaryDatabases`.
-    await this.#client.call('destroy').catch(() => {});
-    this.#worker.terminate();
   }
 }

@@ -116,8 +116,6 @@ const methods = {
     const onProgress = throttle((docsRead) => emit({ docsRead }));
     return takeSnapshot(local, onProgress);
   },
-
-  destroy: () => local.destroy(),
 };
 
 /**

@@ -23,7 +23,7 @@ import { defineEmitterClasses, forwardWrites } from '../replication/emitters.js'
 import type { Call, CallDirection } from '../replication/extension.js';
 import { type StartParams, startReplication } from '../replication/replication-group.js';
 import { EXTENSIONS } from './extensions.js';
-import { rememberBuiltinSetup } from './verify.js';
+import { rememberBuiltinCall } from './verify.js';
 
 export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
 
@@ -63,8 +63,8 @@ export function createReplicateFunctions(
   const replicate: ReplicateFunction = function (source, target, ...args) {
     const { options, callback } = parseArguments(args, defaults);
     if (!options.plugin || !areValid([options.oneWay], options.plugin)) {
-      const call = { copy: options.copy, isSync: false };
-      if (!options.plugin) rememberBuiltinSetup([source, target], options.oneWay, call);
+      if (!options.plugin)
+        rememberBuiltinCall([{ source, target, options: options.oneWay }], options.copy);
       return builtin.replicate.call(this, source, target, ...args);
     }
     const direction = createDirection(
@@ -79,9 +79,9 @@ export function createReplicateFunctions(
   const sync: ReplicateFunction = function (first, second, ...args) {
     const { options, callback } = parseArguments(args, defaults);
     if (!options.plugin || !areValid([options.push, options.pull], options.plugin)) {
-      const call = { copy: options.copy, isSync: true };
-      if (!options.plugin) rememberBuiltinSetup([first, second], options.push, call);
-      if (!options.plugin) rememberBuiltinSetup([second, first], options.pull, call);
+      const push = { source: first, target: second, options: options.push };
+      const pull = { source: second, target: first, options: options.pull };
+      if (!options.plugin) rememberBuiltinCall([push, pull], options.copy);
       return builtin.sync.call(this, first, second, ...args);
     }
     const firstDb = resolveDatabase(first, this, options.copy);

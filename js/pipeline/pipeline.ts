@@ -20,7 +20,12 @@ import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { hasOpenIndex } from '../pouchdb-internals/indexes.js';
 import { isLive } from '../pouchdb-internals/members.js';
 import { toErrorResult } from '../protocol/bulk-docs.js';
-import { createChangeFilter, includesDocs, toChangesOptions } from '../protocol/changes.js';
+import {
+  type ChangesOptions,
+  createChangeFilter,
+  includesDocs,
+  toChangesOptions,
+} from '../protocol/changes.js';
 import type { DiffResult } from '../protocol/diff-result.js';
 import { toChange } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
@@ -64,7 +69,7 @@ export interface PipelineOptions {
   /** Sees each row before the app's filter, and may exclude it. */
   selectRow?: (row: FeedRow) => boolean;
   /** Whether `selectRow` needs the document of each row. */
-  includesDocs?: boolean;
+  needsDocs?: boolean;
   /** End with the feed, even if documents are still waiting. */
   skipsRetries?: boolean;
   /** Let other documents pass those with large files. The plain route ignores this. */
@@ -145,7 +150,7 @@ export class Pipeline {
     this.#isLive = isLive(context.options);
     this.#processedSeq = options.since;
     this.#pushWindow = new PushWindow(context.target);
-    this.#transfer = new Transfer(withoutFeedShare(context), stages, {
+    this.#transfer = new Transfer(withoutFeedShare(options), stages, {
       isTargetEmpty: () => this.#shortcuts.isTargetEmpty,
       batchSize: context.options.batch_size,
       defersFiles: options.defersFiles,
@@ -246,10 +251,7 @@ export class Pipeline {
     const { context, since, isDiffOnly, feed } = this.#options;
     return context.source.openFeed({
       ...feed,
-      changesOptions: {
-        ...toChangesOptions(context.options),
-        ...(this.#options.includesDocs && { include_docs: true }),
-      },
+      changesOptions: changesOptionsOf(this.#options),
       since,
       // Without documents, small batches would only cost requests.
       batchSize: isDiffOnly && !context.hasBuiltinLimits ? undefined : batchSizeOf(context),
@@ -598,10 +600,15 @@ export class Pipeline {
   }
 }
 
+function changesOptionsOf({ context, needsDocs }: PipelineOptions): ChangesOptions {
+  return { ...toChangesOptions(context.options), ...(needsDocs && { include_docs: true }) };
+}
+
 /** Returns the context for fetching, whose buffer leaves room for a page of the feed. */
-function withoutFeedShare(context: TransferContext): TransferContext {
-  const { options, pluginOptions } = context;
-  if (!includesDocs(toChangesOptions(options))) return context;
+function withoutFeedShare(options: PipelineOptions): TransferContext {
+  const { context } = options;
+  const { pluginOptions } = context;
+  if (!includesDocs(changesOptionsOf(options))) return context;
   const maxBufferBytes = Math.floor(maxBufferBytesOf(pluginOptions) * FETCH_BUFFER_SHARE);
   return { ...context, pluginOptions: { ...pluginOptions, maxBufferBytes } };
 }

@@ -33,6 +33,11 @@ export function canonicalUrl(
   return normalizeUrl(`${serverUrl}/${encodeURIComponent(normalizeUrl(name))}`);
 }
 
+/** Whether PouchDB opens this name, with these options, as a remote database. */
+export function isUrl(name: string, options: { prefix?: string }): boolean {
+  return canonicalUrl(name, options).includes('://');
+}
+
 /**
  * Returns {@link canonicalUrl} without anything that may be part of a password. In
  * `https://anna:p@ss/word@host/db`, PouchDB takes `ss` for the host and `word@host` for a path.

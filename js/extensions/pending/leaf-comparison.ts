@@ -121,7 +121,7 @@ class LeafComparison {
       stages: this.#stages,
       since,
       isDiffOnly: !repair,
-      includesDocs: onRow !== undefined,
+      needsDocs: onRow !== undefined,
       selectRow(row) {
         onRow?.(row);
         return ids?.has(row.id) ?? true;

@@ -283,7 +283,7 @@ export class UploadRecordStore {
     await this.#delete();
   }
 
-  /** Unlike a deletion, discarding keeps the scopes, so that the next push compares their changes. */
+  /** Unlike a deletion, discarding shows the next push that the server may have lost documents. */
   async #discardInvalid(): Promise<void> {
     try {
       await this.#apply((state) => discardAfter(state, 0));

@@ -269,7 +269,7 @@ export class UploadCounter {
     return edits === undefined || edits !== (await this.#editsAtStart);
   }
 
-  /** Runs whether or not the status is observed. Returns false if documents may still be missing. */
+  /** Returns false if documents may still be missing. */
   async #completeRecords(version: number): Promise<boolean> {
     const { remoteState } = this.#options;
     const { push } = remoteState;

@@ -3,9 +3,7 @@ import { normalizeOptions } from '../../pouchdb-internals/replication-options.js
 import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
 import type { VerifyResult } from '../../public-types.js';
 import type { Call, CallDirection, Extension } from '../../replication/extension.js';
-import { canonicalUrl } from '../../util/url.js';
 import { assertValid } from '../pending/find-pending.js';
-import { findAppCode } from './app-code.js';
 import { compareDatabases, type DirectionPlan } from './comparison.js';
 import { assertVerifyOptions } from './options.js';
 import { type Direction, filterOf, rememberSetup, storeSetup } from './sync-setups.js';
@@ -17,10 +15,9 @@ export const verification: Extension = {
   },
   attach({ call, direction, pair }) {
     if (!pair) return undefined;
-    const url = canonicalUrl(pair.remote.pouch);
     const update = () => {
-      remember(call, direction);
-      void storeSetup(pair.local, url, nameOf(direction));
+      const key = remember(call, direction);
+      if (key) void storeSetup(pair.local, key);
     };
     update();
     // The app may add a wrapper at any time.
@@ -32,28 +29,15 @@ function nameOf({ target }: CallDirection): Direction {
   return target._remote ? 'push' : 'pull';
 }
 
-/** Returns `undefined` unless exactly one of the databases is remote. */
-function databasesOf({ source, target }: CallDirection) {
-  const [db, remote] = source._remote ? [target, source] : [source, target];
-  return remote._remote && !db._remote ? { db, remote } : undefined;
-}
-
-function remember(call: Call, direction: CallDirection): void {
-  const { db, remote } = databasesOf(direction) ?? {};
-  if (!db || !remote) return;
-  rememberSetup({
-    db,
-    url: canonicalUrl(remote),
-    direction: nameOf(direction),
-    options: direction.options,
-    appCode: findAppCode(db, remote, call.pluginOptions),
-    isSync: call.directions.length > 1,
-  });
+function remember({ directions, pluginOptions }: Call, direction: CallDirection) {
+  const { transparentFetch } = pluginOptions;
+  return rememberSetup({ ...direction, isSync: directions.length > 1, transparentFetch });
 }
 
 async function verifyCall(call: Call, options: unknown): Promise<VerifyResult> {
-  const databases = databasesOf(call.directions[0]);
-  if (!databases)
+  const [{ source, target }] = call.directions;
+  const [db, remote] = source._remote ? [target, source] : [source, target];
+  if (db._remote || !remote._remote)
     throw new TypeError('verify: the replication needs a local and a remote database');
   assertVerifyOptions(options);
   const { repair = false, signal, onProgress } = options;
@@ -69,5 +53,5 @@ async function verifyCall(call: Call, options: unknown): Promise<VerifyResult> {
   };
   const plans = { push: plan('push'), pull: plan('pull') };
   const { pluginOptions } = call;
-  return compareDatabases({ ...databases, pluginOptions, plans, signal, onProgress });
+  return compareDatabases({ db, remote, pluginOptions, plans, signal, onProgress });
 }

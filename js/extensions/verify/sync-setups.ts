@@ -4,9 +4,17 @@
 // stored for its direction, because a new version of the app may sync in another way.
 import type { LocalDatabase } from '../../databases/local/local-database.js';
 import { readLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.js';
-import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.js';
+import {
+  type DatabaseArgument,
+  type DatabaseOptions,
+  isPouchInstance,
+  type PouchInstance,
+  type ReplicateOptions,
+} from '../../pouchdb-internals/members.js';
 import { scopeOf, UNFILTERED_SCOPE } from '../../protocol/scope.js';
 import { getProperty, isArrayOf, isString } from '../../util/guards.js';
+import { canonicalUrl, isUrl } from '../../util/url.js';
+import { findAppCode } from './app-code.js';
 
 /** Bounds the stored document if an app uses many filters. The oldest is dropped. */
 const MAX_FILTERS = 20;
@@ -21,16 +29,23 @@ export interface SyncSetup {
   appCode: string[];
 }
 
-/** A replication between a local database and a server. */
-export interface ServerReplication {
+/** One direction of a call of `replicate()` or `sync()`. */
+export interface StartedReplication {
+  source: DatabaseArgument;
+  target: DatabaseArgument;
+  options: ReplicateOptions;
+  isSync: boolean;
+  /** The options with which PouchDB opens a URL. */
+  openOptions?: DatabaseOptions;
+  transparentFetch?: boolean | undefined;
+}
+
+/** What a setup belongs to. */
+export interface SetupKey {
   db: PouchInstance;
   /** The canonical URL of the remote database. */
   url: string;
   direction: Direction;
-  options: ReplicateOptions;
-  appCode: string[];
-  /** Whether it is one direction of a `sync`. */
-  isSync: boolean;
 }
 
 interface SetupInUse {
@@ -49,9 +64,34 @@ export function filterOf(options: ReplicateOptions): string {
   return scopeOf({ ...options, style: undefined });
 }
 
-/** Adds a replication to the setup of its database. {@link storeSetup} makes that last. */
-export function rememberSetup(replication: ServerReplication): void {
-  const { db, url, direction, options, isSync } = replication;
+/**
+ * Adds a replication to the setup of its local database. {@link storeSetup} makes that last.
+ *
+ * @returns `undefined` unless it connects a local database with a server.
+ */
+export function rememberSetup(replication: StartedReplication): SetupKey | undefined {
+  const { source, target, openOptions } = replication;
+  const isPush = isPouchInstance(source) && !source._remote;
+  const [db, remote] = isPush ? [source, target] : [target, source];
+  if (!isPouchInstance(db) || db._remote) return undefined;
+  const urlOptions = { ...db.constructor.__defaults, ...openOptions };
+  const isRemote = isString(remote) ? isUrl(remote, urlOptions) : getProperty(remote, '_remote');
+  if (!isRemote) return undefined;
+  const key = {
+    db,
+    url: canonicalUrl(remote, urlOptions),
+    direction: isPush ? 'push' : 'pull',
+  } as const;
+  const remoteCode = isString(remote) ? { fetch: urlOptions.fetch } : remote;
+  addToSetup(key, replication, findAppCode(db, remoteCode, replication));
+  return key;
+}
+
+function addToSetup(
+  { db, url, direction }: SetupKey,
+  { options, isSync }: StartedReplication,
+  usedCode: string[],
+): void {
   const setups = setupsByInstance.get(db) ?? new Map<string, SetupInUse>();
   setupsByInstance.set(db, setups);
   const known = setups.get(docIdOf(url, direction));
@@ -62,7 +102,7 @@ export function rememberSetup(replication: ServerReplication): void {
 
   const filters = new Set([...(earlier?.filters ?? []), filterOf(options)]);
   filters.delete(UNFILTERED_SCOPE);
-  const appCode = new Set([...(earlier?.appCode ?? []), ...replication.appCode]);
+  const appCode = new Set([...(earlier?.appCode ?? []), ...usedCode]);
   const setup = { filters: Array.from(filters).slice(-MAX_FILTERS), appCode: Array.from(appCode) };
   if (known && isSameSetup(known.setup, setup)) known.isErrand = isErrand;
   else setups.set(docIdOf(url, direction), { setup, isErrand });
@@ -71,8 +111,7 @@ export function rememberSetup(replication: ServerReplication): void {
 /** Stores the remembered setup, unless that has been done. Never rejects. */
 export async function storeSetup(
   local: LocalDatabase,
-  url: string,
-  direction: Direction,
+  { url, direction }: Omit<SetupKey, 'db'>,
 ): Promise<void> {
   const docId = docIdOf(url, direction);
   const setups = setupsByInstance.get(local.pouch);
@@ -96,7 +135,7 @@ export async function loadSetups(
   direction: Direction,
 ): Promise<SyncSetup[]> {
   const docId = docIdOf(url, direction);
-  await storeSetup(local, url, direction);
+  await storeSetup(local, { url, direction });
   const stored = parseSetup(await readLocalDoc(local, docId));
   const remembered = setupsByInstance.get(local.pouch)?.get(docId)?.setup;
   return [remembered, stored].filter((setup) => setup !== undefined);

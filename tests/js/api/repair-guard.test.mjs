@@ -99,8 +99,10 @@ test('another fetch does not stand in for that of the sync', async (t) => {
   await db.sync(url, { fetch: sealingFetch });
   const fetch = (resource, init) => WithTransform.fetch(resource, init);
 
-  await assert.rejects(verify(db, url, { ...REPAIR, fetch }), { message: /own fetch/ });
-  await verify(db, url, { ...REPAIR, fetch: sealingFetch });
+  await assert.rejects(verify(db, new WithTransform(url, { fetch }), REPAIR), {
+    message: /own fetch/,
+  });
+  await verify(db, new WithTransform(url, { fetch: sealingFetch }), REPAIR);
 });
 
 test('a transparent fetch is not needed', async (t) => {
