@@ -134,6 +134,8 @@ export async function startProxy(t, databaseUrl) {
       return;
     }
     if (held?.pattern.test(path)) await held.released;
+    // Forwarding a request that was aborted meanwhile would leave its connection open for ever.
+    if (request.socket.destroyed) return;
     const { origin, ...headers } = request.headers;
     headers.host = database.host;
     const upstream = send(database.origin, { method, path, headers });
