@@ -102,6 +102,6 @@ jobs:
           node node_modules/electron/install.js
       - name: Allow the user namespaces that the sandbox needs
         run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
-      - run: xvfb-run --auto-servernum node --test tests/packaging/electron-notes.test.mjs
+      - run: xvfb-run --auto-servernum node --test tests/packaging/electron-notes*.test.mjs
         env:
           ELECTRON: ${{ github.workspace }}/examples/electron-notes/node_modules/electron/dist/electron

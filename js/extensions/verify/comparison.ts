@@ -72,11 +72,10 @@ class Comparison {
   }
 
   async run(): Promise<VerifyResult> {
-    const { pull, push } = this.#params.plans;
-    if (pull.ids?.length !== 0)
-      await this.#compare('pull', createLocalPurgeFinder(this.#remoteState.local));
+    // Even without documents to compare, the server's feed soon shows whether it can be reached.
+    await this.#compare('pull', createLocalPurgeFinder(this.#remoteState.local));
     // Local changes come last, so that the result includes the edits that were made meanwhile.
-    if (push.ids?.length !== 0) await this.#comparePush(push);
+    await this.#comparePush(this.#params.plans.push);
     return {
       missingOnLocal: Array.from(this.#missing.pull).sort(),
       missingOnRemote: Array.from(this.#missing.push).sort(),
@@ -158,6 +157,7 @@ class Comparison {
 function selectionOf({ options, ids }: DirectionPlan): Pick<ComparisonParams, 'options' | 'ids'> {
   const allLeaves = { ...options, style: 'all_docs' };
   if (!ids) return { options: allLeaves };
+  if (ids.length === 0) return { options: { doc_ids: ids } };
   if (filterOf(options) === UNFILTERED_SCOPE) return { options: { ...allLeaves, doc_ids: ids } };
   return { options: allLeaves, ids: new Set(ids) };
 }

@@ -186,6 +186,28 @@ test(
   },
 );
 
+test(
+  'the repair of a logout gives up at the feed if the server is down',
+  TEST_OPTIONS,
+  async (t) => {
+    const { couch, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    const sync = db.sync(url);
+    await sync;
+    await db.put({ _id: 'note' });
+    couch.faults.add({
+      when: { path: /./ },
+      times: Infinity,
+      action: faults.resetBeforeHandling(),
+    });
+    couch.clearLog();
+
+    await assert.rejects(sync.fastSync.verify({ repair: true, pull: { doc_ids: [] } }));
+
+    assert.equal(couch.countRequests(/_revs_diff/), 0);
+  },
+);
+
 test('verify() updates the status of a live sync with another filter', TEST_OPTIONS, async (t) => {
   const { database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);

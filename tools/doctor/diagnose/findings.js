@@ -122,7 +122,8 @@ const RULES = {
     costsIfFixed: ({ feed }, { docs }) => ({ docs: docs / feed.leavesPerDoc }),
     describe: ({ feed }) => ({
       text: `${formatPercent(feed.conflictRate)} of the documents have conflicts, and every branch is fetched: ${feed.leavesPerDoc.toFixed(1)} revisions per document.`,
-      advice: 'Resolve the conflicts: delete the losing revisions.',
+      advice:
+        'Resolve the conflicts: save the version to keep as a new revision, and then delete the others.',
     }),
   },
 
