@@ -649,12 +649,13 @@ export interface VerifyResult {
   missingOnRemote: string[];
   /**
    * Those of both lists that may be missing because they were purged. On a server that has purged
-   * anything, these are all but the edits that are still to be pushed, or were denied.
+   * anything, these are all but the edits that are still to be pushed, and denied ones that cannot
+   * bring a document back.
    */
   possiblyPurged: string[];
   /**
    * Those of `missingOnRemote` whose revision the server has, but with another attachment, or one
-   * that it cannot deliver. Only a new edit can upload them.
+   * that it cannot deliver. A new edit uploads the local attachment in place of the server's.
    */
   differentAttachments: string[];
 }

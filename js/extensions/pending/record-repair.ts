@@ -41,6 +41,8 @@ export interface RepairRequest {
   checkpointSeq: number;
   /** The local sequence that the push has reached. */
   pushedSeq: number;
+  /** Also compare the changes that `since` has skipped. The app may have set it to save that work. */
+  comparesSkipped: boolean;
 }
 
 export class RecordRepair {
@@ -80,7 +82,7 @@ export class RecordRepair {
   }
 
   /** Returns false if a later run may find more documents on the server. */
-  async #repair({ checkpointSeq, pushedSeq }: RepairRequest): Promise<boolean> {
+  async #repair({ checkpointSeq, pushedSeq, comparesSkipped }: RepairRequest): Promise<boolean> {
     const { remoteState, pushOptions } = this.#options;
     const recordStore = await remoteState.recordStore();
     const state = await recordStore.read();
@@ -90,8 +92,10 @@ export class RecordRepair {
     // PouchDB's own replicator records no denials, but its checkpoint has passed them. What the
     // server lacks may instead have been lost by it, or skipped by `since`.
     const mayBeLost = state.wasDiscarded && this.#scope in state.watermarks;
-    const deniedUpToSeq = mayBeLost || pushOptions.since !== undefined ? 0 : checkpointSeq;
-    if (watermark < pushedSeq) await this.#compareAfter(watermark, deniedUpToSeq);
+    const hasSince = pushOptions.since !== undefined;
+    const deniedUpToSeq = mayBeLost || hasSince ? 0 : checkpointSeq;
+    if (watermark < pushedSeq && (comparesSkipped || !hasSince))
+      await this.#compareAfter(watermark, deniedUpToSeq);
     return this.#compareMissing();
   }
 

@@ -271,7 +271,7 @@ export class UploadCounter {
 
   /** Returns false if documents may still be missing. */
   async #completeRecords(version: number): Promise<boolean> {
-    const { remoteState } = this.#options;
+    const { remoteState, isObserved } = this.#options;
     const { push } = remoteState;
     if (!push || version !== this.#version) return false;
     // Writing the checkpoint checks that the server still has the uploads. If not, the push
@@ -281,6 +281,7 @@ export class UploadCounter {
     const isComplete = await this.#repair.run({
       checkpointSeq: seqNumber(push.checkpointSeq),
       pushedSeq: push.tracker.position,
+      comparesSkipped: isObserved(),
     });
     this.#completedPush = push;
     this.#confirmedVersion = version;

@@ -10,9 +10,10 @@ import { forEachPart } from '../../pipeline/transfer.js';
 import { decodeBase64 } from '../../platform/binary.js';
 import { computeDigest } from '../../platform/md5.js';
 import { docsOf } from '../../protocol/bulk-get-results.js';
-import { attachmentsOf, revisionKey, revisionOf } from '../../protocol/revisions.js';
+import { attachmentsOf, descendsFrom, revisionOf } from '../../protocol/revisions.js';
 import type { Doc, RevisionRef } from '../../protocol/types.js';
 import { isString } from '../../util/guards.js';
+import { groupBy } from '../../util/lists.js';
 
 /**
  * Returns the IDs of the documents with an attachment that the server cannot deliver.
@@ -31,15 +32,16 @@ export async function findDifferentAttachments(
     const results = await local.readRevisions(leaves.slice(start, start + BUILTIN_BATCH_SIZE));
     const docs = results.flatMap((result) => docsOf(result.docs)).filter(hasAttachments);
     if (docs.length === 0) continue;
-    const docsByRevision = new Map(docs.map((doc) => [revisionKey(revisionOf(doc)), doc]));
+    const docsById = groupBy(docs, ({ _id }) => _id);
     const job = downloader.enqueue(docs.map(revisionOf));
     await forEachPart(job, { waitsForAll: false }, async ({ docs: copies, undelivered }) => {
-      // A revision that is missing, or comes as a descendant, was replaced by a later edit.
+      // A revision that is missing was replaced by a later edit.
       for (const { reason, revision } of undelivered)
         if (reason === 'failed') ids.push(revision.id);
       for (const copy of copies) {
-        const doc = docsByRevision.get(revisionKey(revisionOf(copy)));
-        if (doc && !(await hasAllAttachments(copy, doc, local))) ids.push(doc._id);
+        const originals = docsById.get(copy._id)?.filter(({ _rev }) => descendsFrom(copy, _rev));
+        for (const doc of originals ?? [])
+          if (!(await hasAllAttachments(copy, doc, local))) ids.push(doc._id);
       }
     });
   }
@@ -50,12 +52,17 @@ function hasAttachments(doc: Doc): boolean {
   return attachmentsOf(doc).length > 0;
 }
 
+/**
+ * @param copy - The server's revision, or a descendant in its place. That may have dropped an
+ *   attachment on purpose, but if it has replaced one, nothing shows that the server ever had it.
+ */
 async function hasAllAttachments(copy: Doc, doc: Doc, local: LocalDatabase): Promise<boolean> {
   for (const [name, stub] of attachmentsOf(doc)) {
     const { digest, data } = copy._attachments?.[name] ?? {};
     if (digest !== undefined && digest === stub.digest) continue;
     // Only the server has this one.
     if ((await findUnreadable(local, [doc])).includes(stub)) continue;
+    if (data === undefined && copy._rev !== doc._rev) continue;
     if (data === undefined) return false;
     // Either digest may be that of compressed or encrypted bytes.
     const ownDigest = await computeDigest(await readAttachment(local.pouch, doc, name));

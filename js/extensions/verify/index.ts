@@ -16,7 +16,7 @@ export const verification: Extension = {
   attach({ call, direction, pair }) {
     if (!pair) return undefined;
     const update = () => {
-      const key = remember(call, direction);
+      const key = remember(call, direction, { isRunning: true });
       if (key) void storeSetup(pair.local, key);
     };
     update();
@@ -29,9 +29,18 @@ function nameOf({ target }: CallDirection): Direction {
   return target._remote ? 'push' : 'pull';
 }
 
-function remember({ directions, pluginOptions }: Call, direction: CallDirection) {
+function remember(
+  { directions, pluginOptions }: Call,
+  direction: CallDirection,
+  { isRunning = false } = {},
+) {
   const { transparentFetch } = pluginOptions;
-  return rememberSetup({ ...direction, isSync: directions.length > 1, transparentFetch });
+  return rememberSetup({
+    ...direction,
+    isSync: directions.length > 1,
+    transparentFetch,
+    isRunning,
+  });
 }
 
 async function verifyCall(call: Call, options: unknown): Promise<VerifyResult> {

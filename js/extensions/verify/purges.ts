@@ -7,7 +7,7 @@ import { readLocalDoc } from '../../databases/local/plugin-docs.js';
 import { getBuiltinReplicate, type ReplicateOptions } from '../../pouchdb-internals/members.js';
 import { computeReplicationId } from '../../pouchdb-internals/replication-id.js';
 import { purgeCountOf } from '../../protocol/database-info.js';
-import { isDeletion } from '../../protocol/revisions.js';
+import { generationOf, isDeletion } from '../../protocol/revisions.js';
 import { scopeOf } from '../../protocol/scope.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { Change, DocLeaves } from '../../protocol/types.js';
@@ -21,8 +21,8 @@ import type { RemoteState } from '../pending/remote-state.js';
 export type PurgeFinder = (missing: Change[]) => Promise<Withheld[]>;
 
 /**
- * On a server with purges, any document may have been purged, unless one of its missing leaves has
- * never been there: the server has denied it, or the app's push has yet to send it.
+ * On a server with purges, any document may have been purged. The exceptions are those that the
+ * app's push has yet to send, and denied ones that are new, or of which the server has a revision.
  *
  * Call this before the comparison changes the upload records.
  */
@@ -42,16 +42,20 @@ export async function createServerPurgeFinder(
     const pushedSeq = await (readingPushedSeq ??= readPushedSeq(remoteState, pushOptions));
     const unconfirmedOf = ({ leaves, seq }: Change) =>
       leaves.filter((leaf) => !records.isOnServer(leaf, seq));
-    const isNew = (change: Change) =>
-      unconfirmedOf(change).some(
-        (leaf) => seqNumber(change.seq) > pushedSeq || records.isDenied(leaf),
-      );
-    const suspects = missing.filter((change) => !isNew(change));
-    const goneIds = await findUnknown(remoteState, suspects.filter(isDeletion), signal);
+    const passed = missing.filter(
+      (change) => seqNumber(change.seq) <= pushedSeq || unconfirmedOf(change).length === 0,
+    );
+    const deniedOf = ({ leaves }: Change) => leaves.filter((leaf) => records.isDenied(leaf));
+    const toLookUp = passed.filter((change) => isDeletion(change) || deniedOf(change).length > 0);
+    const unknownIds = await findUnknown(remoteState, toLookUp, signal);
+    const suspects = passed.filter(
+      (change) =>
+        !deniedOf(change).some(({ id, rev }) => generationOf(rev) === 1 || !unknownIds.has(id)),
+    );
     return suspects.map((change) => ({
       id: change.id,
       wasConfirmed: unconfirmedOf(change).length === 0,
-      isGone: goneIds.has(change.id),
+      isGone: isDeletion(change) && unknownIds.has(change.id),
     }));
   };
 }

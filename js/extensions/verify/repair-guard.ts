@@ -45,7 +45,7 @@ export async function planRepair(
     }
     const bypassed = setups[direction].flatMap((setup) => setup.appCode);
     assertUsesAll(bypassed, appCode);
-    return { options: matchFilter(setups[direction], options, direction), ids, repair: true };
+    return { ...matchFilter(setups[direction], options, direction), repair: true };
   };
   return { push: plan('push'), pull: plan('pull') };
 }
@@ -59,16 +59,17 @@ function assertUsesAll(required: string[], appCode: string[]): void {
   );
 }
 
-/** Returns the options of the sync. `doc_ids` may be its filter, or select a part of it. */
+/** `doc_ids` either names documents among those of the sync, or is its filter, and names none. */
 function matchFilter(
   setups: SyncSetup[],
   options: ReplicateOptions,
   direction: Direction,
-): ReplicateOptions {
+): Omit<DirectionPlan, 'repair'> {
   const isAllowed = (candidate: ReplicateOptions) =>
     setups.every(({ filters }) => filters.length === 0 || filters.includes(filterOf(candidate)));
-  const match = [{ ...options, doc_ids: undefined }, options].find(isAllowed);
-  if (match) return match;
+  const { doc_ids: ids, ...others } = options;
+  if (isAllowed(others)) return { options: others, ids };
+  if (isAllowed(options)) return { options, ids: undefined };
   throw refusal(`the ${direction} of the sync has a filter`, `that filter in "${direction}"`);
 }
 

@@ -23,7 +23,7 @@ export type Direction = 'push' | 'pull';
 
 /** What a repair in one direction has to match. Its field names are stored. */
 export interface SyncSetup {
-  /** From {@link filterOf}. Empty if no replication had a filter. */
+  /** From {@link filterOf}. Empty if the latest replication had none. */
   filters: string[];
   /** From `findAppCode`. */
   appCode: string[];
@@ -38,6 +38,8 @@ export interface StartedReplication {
   /** The options with which PouchDB opens a URL. */
   openOptions?: DatabaseOptions;
   transparentFetch?: boolean | undefined;
+  /** It has been remembered before, so only the app's code may have changed. */
+  isRunning?: boolean;
 }
 
 /** What a setup belongs to. */
@@ -89,7 +91,7 @@ export function rememberSetup(replication: StartedReplication): SetupKey | undef
 
 function addToSetup(
   { db, url, direction }: SetupKey,
-  { options, isSync }: StartedReplication,
+  { options, isSync, isRunning }: StartedReplication,
   usedCode: string[],
 ): void {
   const setups = setupsByInstance.get(db) ?? new Map<string, SetupInUse>();
@@ -100,8 +102,10 @@ function addToSetup(
   const earlier = known?.isErrand ? undefined : known?.setup;
   if (earlier && isErrand) return;
 
-  const filters = new Set([...(earlier?.filters ?? []), filterOf(options)]);
-  filters.delete(UNFILTERED_SCOPE);
+  const filters = new Set(earlier?.filters);
+  if (!earlier || !isRunning) filters.add(filterOf(options));
+  // The app now transfers whatever its earlier filters have left out.
+  if (filters.has(UNFILTERED_SCOPE)) filters.clear();
   const appCode = new Set([...(earlier?.appCode ?? []), ...usedCode]);
   const setup = { filters: Array.from(filters).slice(-MAX_FILTERS), appCode: Array.from(appCode) };
   if (known && isSameSetup(known.setup, setup)) known.isErrand = isErrand;

@@ -235,13 +235,13 @@ test('a new filter counts before the sync has reached the server', async (t) => 
   await assert.rejects(verify(restart(db), url, REPAIR), REFUSAL);
 });
 
-test('a filter counts until the app restarts without it', async (t) => {
+test('a filter counts until the app syncs without it', async (t) => {
   const { db, url, serverIds } = await setup(t);
-  await db.sync(url, { filter: isShared });
   await db.sync(url);
+  await db.sync(url, { filter: isShared });
   await assert.rejects(verify(db, url, REPAIR), REFUSAL);
 
-  await restart(db).sync(url);
+  await db.sync(url);
   await db.put({ _id: 'note' });
   await verify(restart(db), url, REPAIR);
   assert.deepEqual(serverIds(), ['note']);

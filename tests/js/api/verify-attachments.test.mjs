@@ -56,6 +56,19 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     assert.equal(couch.countRequests(/\/file|attachments=true/), 0);
   });
 
+  test(`verify() compares with a later revision after a compaction (${variant})`, async (t) => {
+    const { verify, database } = await setup(
+      t,
+      ['photo', 'same', 'dropped'].map((id) => withFile(id, 'a', 'first')),
+      [withFile('photo', 'a', 'other')],
+    );
+    for (const id of ['photo', 'same']) database.put({ ...database.get(id), caption: 'Roof' });
+    database.put({ ...database.get('dropped'), _attachments: {} });
+    database.compact();
+
+    assert.deepEqual((await verify()).missingOnRemote, ['photo']);
+  });
+
   test(`a new edit uploads the device's own attachment (${variant})`, async (t) => {
     const { verify, db, url } = await setup(
       t,

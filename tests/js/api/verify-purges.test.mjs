@@ -101,13 +101,31 @@ test('a purge does not keep a denied edit from being sent again', async (t) => {
   assert.deepEqual((await sync.fastSync.verify(REPAIR)).missingOnRemote, ['record']);
 });
 
+test('a denied edit is sent again, unless its own document was purged', async (t) => {
+  const { url, database } = await setupServer(t, { docs: [{ _id: 'note' }, { _id: 'record' }] });
+  const validation = database.put(VALIDATION_DOC);
+  const db = createLocalDb(t, withWasm);
+  await db.sync(url);
+  for (const id of ['note', 'record']) await db.put({ ...(await db.get(id)), bad: true });
+  await db.sync(url);
+  database.purge('record');
+  database.put({ _id: validation.id, _rev: validation.rev, _deleted: true });
+
+  assert.deepEqual((await verify(db, url, REPAIR)).possiblyPurged, ['record']);
+  assert.equal(database.get('note').bad, true);
+  assert.ok(!database.docs.has('record'));
+});
+
 test("the sync's own doc_ids do not ask for a purged document", async (t) => {
   const { url, database } = await setupServer(t, { docs: [{ _id: 'record' }] });
-  const sync = createLocalDb(t, withWasm).sync(url, { doc_ids: ['record'] });
+  const db = createLocalDb(t, withWasm);
+  const filter = { doc_ids: ['record'] };
+  const sync = db.sync(url, filter);
   await sync;
   database.purge('record');
 
   assert.deepEqual((await sync.fastSync.verify(REPAIR)).possiblyPurged, ['record']);
+  assert.deepEqual((await verify(db, url, { ...REPAIR, ...filter })).possiblyPurged, ['record']);
   assert.ok(!database.docs.has('record'));
 });
 

@@ -60,6 +60,15 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     }
   }
 
+  test(`a push does not compare what \`since\` skips (${variant})`, async (t) => {
+    const { couch, db, url } = await setUp(t, PouchDB);
+    couch.clearLog();
+
+    await db.replicate.to(url, { since: 'now' });
+
+    assert.equal(couch.countRequests(/_revs_diff/), 0);
+  });
+
   test(`later syncs compare nothing again (${variant})`, async (t) => {
     const { couch, db, url } = await setUp(t, PouchDB);
     await db.put({ ...(await db.get('denied')), bad: false });
