@@ -36,6 +36,8 @@ export interface ComparisonParams {
   pluginOptions: Options;
   /** Only compare these documents, of those that pass the filter. */
   ids?: ReadonlySet<string>;
+  /** For a push: leaves out the rows of which the server is known to have all leaves. */
+  isConfirmed?: (row: FeedRow) => boolean;
   /** For a push: sees each row with its document, before any filter. */
   onRow?: (row: FeedRow) => void;
   /** For a push: only compare the changes after `from` and up to `to`. */
@@ -94,7 +96,7 @@ class LeafComparison {
   readonly #tracker: PushTracker | undefined;
 
   constructor(params: ComparisonParams) {
-    const { remoteState, pluginOptions, ids, onRow, range, repair, signal } = params;
+    const { remoteState, pluginOptions, ids, isConfirmed, onRow, range, repair, signal } = params;
     const { local, remote } = remoteState;
     const isPush = params.direction === 'push';
     const settings = {
@@ -124,7 +126,7 @@ class LeafComparison {
       needsDocs: onRow !== undefined,
       selectRow(row) {
         onRow?.(row);
-        return ids?.has(row.id) ?? true;
+        return (ids?.has(row.id) ?? true) && !isConfirmed?.(row);
       },
       // Revisions that are still missing are reported to `onBatch`.
       skipsRetries: true,

@@ -6,13 +6,14 @@ import { startTimeout, type Timer } from '../../platform/timers.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
 import { unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
-import { toDocLeaves } from '../../protocol/revisions.js';
+import { leavesOf, toDocLeaves } from '../../protocol/revisions.js';
 import { scopeOf } from '../../protocol/scope.js';
 import type { RevisionRef } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import { onAbort } from '../../util/async.js';
 import { compareLeaves } from './leaf-comparison.js';
 import { selectUnsaved } from './never-pending.js';
+import { UploadRecordView } from './record-view.js';
 import { missingIn, watermarkOf } from './records.js';
 import type { RemoteState } from './remote-state.js';
 
@@ -114,6 +115,8 @@ export class RecordRepair {
     if (!this.#canAdvanceWatermark) return;
     const { remoteState, pushOptions: options, pluginOptions, signal } = this.#options;
     const range = { from, to: await remoteState.local.updateSeq() };
+    const recordStore = await remoteState.recordStore();
+    const records = await new UploadRecordView(recordStore, this.#scope).load();
     await compareLeaves({
       remoteState,
       direction: 'push',
@@ -122,9 +125,9 @@ export class RecordRepair {
       signal,
       range,
       deniedUpToSeq,
+      isConfirmed: (row) => leavesOf(row).every((leaf) => records.isOnServer(leaf, row.seq)),
     });
     // Do not repeat a comparison whose result cannot be stored.
-    const recordStore = await remoteState.recordStore();
     this.#canAdvanceWatermark = watermarkOf(await recordStore.read(), this.#scope) > from;
   }
 

@@ -445,6 +445,8 @@ export class Device {
     const startedAt = Date.now();
     this.#verifiedAt = Infinity;
     this.#requestRules.recordAttempt();
+    // The app's latest sync must have no filter, or a repair of all documents is refused.
+    if (repair) db.sync(remote).cancel();
     try {
       await oracle.checkVerify(
         () => withTimeout(plugin.verify(db, remote, { repair, push: {}, pull: {} })),

@@ -566,7 +566,7 @@ export class Oracle {
   /**
    * Checks that `verify()` lists the missing documents and, with `repair`, transfers them.
    *
-   * @param {() => Promise<{ missingOnLocal: string[], missingOnRemote: string[] }>} verify
+   * @param {() => Promise<{ missingOnLocal: string[], missingOnRemote: string[], differentAttachments?: string[] }>} verify
    * @param {{ isIdle: boolean, repair?: boolean }} conditions `isIdle` means that no other
    *   replication is running and no fault is active, so the result must be exact.
    */
@@ -587,6 +587,9 @@ export class Oracle {
         expected.filter((leaf) => mustBeListed(leaf) && !listedIds.has(leaf.id)),
       );
       for (const { id } of expected) listedIds.delete(id);
+      // The device has the only attachments of a document that the server cannot read.
+      for (const id of result.differentAttachments ?? [])
+        if (this.#server.isCorrupt(this.#databaseName, id)) listedIds.delete(id);
       if (isIdle && listedIds.size > 0)
         this.report({
           kind: 'verify-lists-present',

@@ -60,6 +60,20 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     }
   }
 
+  test(`what the plugin uploads itself is not compared again (${variant})`, async (t) => {
+    const { couch, db, url } = await setUp(t, PouchDB);
+    await db.put({ _id: 'own' });
+    couch.clearLog();
+
+    await db.replicate.to(url);
+
+    const diffs = couch.findRequests(/_revs_diff|_bulk_docs/);
+    const laterDiffs = diffs.slice(diffs.findIndex(({ path }) => path.endsWith('_bulk_docs')) + 1);
+    assert.ok(laterDiffs.length > 0);
+    assert.ok(laterDiffs.every(({ bodyJSON }) => !('own' in bodyJSON)));
+    assert.deepEqual(await pendingUploads(db, url), ['denied']);
+  });
+
   test(`a push does not compare what \`since\` skips (${variant})`, async (t) => {
     const { couch, db, url } = await setUp(t, PouchDB);
     couch.clearLog();
