@@ -445,11 +445,14 @@ export class Device {
     const startedAt = Date.now();
     this.#verifiedAt = Infinity;
     this.#requestRules.recordAttempt();
-    // The app's latest sync must have no filter, or a repair of all documents is refused.
+    // A repair of all documents needs a latest sync without a filter. A build without extensions
+    // remembers none, so there it needs an open database, and options for each direction.
     if (repair) db.sync(remote).cancel();
+    const opened =
+      typeof remote === 'string' ? new db.constructor(remote, { skip_setup: true }) : remote;
     try {
       await oracle.checkVerify(
-        () => withTimeout(plugin.verify(db, remote, { repair, push: {}, pull: {} })),
+        () => withTimeout(plugin.verify(db, opened, { repair, push: {}, pull: {} })),
         conditions,
       );
     } catch (error) {
