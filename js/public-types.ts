@@ -67,7 +67,7 @@ export interface Options {
   /**
    * The time in milliseconds after which a request that receives no data is aborted and retried: at
    * least 1000. Filtered feeds, which may send nothing for minutes, get 15 times as long. Until
-   * a server first responds, requests are retried for 15 times as long, in case it is starting. A
+   * a server first responds, requests stay open for 15 times as long, in case it is starting. A
    * longer `timeout` of the replication replaces it. The option has no effect without the engine.
    *
    * @defaultValue 20000
@@ -495,6 +495,7 @@ export type ErrorCode =
   | 'fast_sync_status'
   | 'fast_sync_bad_json'
   | 'fast_sync_bad_shape'
+  | 'fast_sync_response_too_large'
   | 'fast_sync_row'
   | 'fast_sync_restarts'
   | 'fast_sync_events_withheld'

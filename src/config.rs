@@ -48,6 +48,8 @@ pub enum Kind {
     /// They pass through the planner because a rate limit counts them too: they wait for its pause,
     /// and if one of them is throttled, the other jobs slow down.
     PostOnce,
+    /// A request of the host that has failed, and cannot be split, such as that for a checkpoint.
+    Single,
 }
 
 impl Kind {
@@ -56,7 +58,7 @@ impl Kind {
         match self {
             Self::Read(ReadSettings { limits, .. }) | Self::Attachment(limits) => limits.priority,
             Self::Write(priority) => *priority,
-            Self::Diff | Self::PostOnce => Priority::Normal,
+            Self::Diff | Self::PostOnce | Self::Single => Priority::Normal,
         }
     }
 
@@ -64,7 +66,7 @@ impl Kind {
     pub fn download_limits(&self) -> Option<&DownloadLimits> {
         match self {
             Self::Read(ReadSettings { limits, .. }) | Self::Attachment(limits) => Some(limits),
-            Self::Diff | Self::Write(_) | Self::PostOnce => None,
+            Self::Diff | Self::Write(_) | Self::PostOnce | Self::Single => None,
         }
     }
 
@@ -72,8 +74,16 @@ impl Kind {
     pub fn read_settings(&self) -> Option<&ReadSettings> {
         match self {
             Self::Read(settings) => Some(settings),
-            Self::Diff | Self::Attachment(_) | Self::Write(_) | Self::PostOnce => None,
+            Self::Diff | Self::Attachment(_) | Self::Write(_) | Self::PostOnce | Self::Single => {
+                None
+            }
         }
+    }
+
+    /// Returns how many of `wanted` documents the app allows in one download.
+    pub(crate) fn limit_docs(&self, wanted: usize) -> usize {
+        let max_docs = self.read_settings().and_then(|settings| settings.max_docs);
+        max_docs.map_or(wanted, |max_docs| wanted.min(max_docs as usize))
     }
 
     /// Returns the number of failed requests in a row that ends the job, whatever their errors.
@@ -81,7 +91,7 @@ impl Kind {
         match self {
             Self::Read(settings) => settings.max_failures,
             Self::PostOnce => Some(1),
-            Self::Diff | Self::Attachment(_) | Self::Write(_) => None,
+            Self::Diff | Self::Attachment(_) | Self::Write(_) | Self::Single => None,
         }
     }
 }
@@ -127,6 +137,8 @@ pub struct ReadSettings {
     pub limits: DownloadLimits,
     /// The size of an average document with its attachments, if the server has reported it.
     pub reported_doc_bytes: Option<u64>,
+    /// The app's `batch_size`, if it has set one. It may protect a small server.
+    pub max_docs: Option<u32>,
     /// Only CouchDB is known to accept `r=1`.
     pub is_couchdb: bool,
     /// Whether the server and the host support multipart responses.
@@ -144,6 +156,7 @@ impl Default for ReadSettings {
         Self {
             limits: DownloadLimits::default(),
             reported_doc_bytes: None,
+            max_docs: None,
             is_couchdb: true,
             allows_multipart: true,
             streams_responses: true,

@@ -14,7 +14,7 @@ pub struct Failure {
     /// The host will start another attempt if the job fails.
     pub has_next_attempt: bool,
     /// The delay before any further try. It is set if there would be a next attempt,
-    /// and this kind of work has failed for several seconds.
+    /// and the app has been told of the failure.
     pub backoff: Option<Duration>,
     /// The app's `fetch` has thrown the error, possibly on purpose.
     pub is_from_app: bool,
@@ -58,6 +58,8 @@ pub enum ErrorClass {
     Rejected,
     /// The server lacks the resource, method or media type.
     Unsupported,
+    /// A read has got a 401 through the app's `fetch`, which may have renewed its token since.
+    ExpiredToken,
     /// A retry would fail in the same way.
     Permanent,
 }
@@ -67,7 +69,11 @@ impl ErrorClass {
     pub(crate) fn is_transient(self) -> bool {
         !matches!(
             self,
-            Self::TooLarge | Self::Rejected | Self::Unsupported | Self::Permanent
+            Self::TooLarge
+                | Self::Rejected
+                | Self::Unsupported
+                | Self::ExpiredToken
+                | Self::Permanent
         )
     }
 }

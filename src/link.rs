@@ -3,7 +3,6 @@
 
 mod bandwidth;
 mod congestion;
-mod failed_items;
 mod latency;
 mod method_support;
 mod read_size;
@@ -14,7 +13,6 @@ mod upload_size;
 
 use self::bandwidth::BandwidthEstimator;
 use self::congestion::Congestion;
-pub(crate) use self::failed_items::MAX_FAILED_ITEMS;
 use self::latency::LatencyEstimator;
 use self::method_support::MethodSupport;
 use self::read_size::ReadSizer;
@@ -31,7 +29,6 @@ pub(crate) struct Link {
     pub(crate) bandwidth: BandwidthEstimator,
     pub(crate) latency: LatencyEstimator,
     pub(crate) read_size: ReadSizer,
-    pub(crate) throttle: Throttle,
     pub(crate) methods: MethodSupport,
     // A byte of a diff costs the server much more time than one of a document.
     diff_size: UploadSizer,
@@ -40,6 +37,9 @@ pub(crate) struct Link {
     diffs: Congestion,
     downloads: Congestion,
     writes: Congestion,
+    // A quota for writes must not stop the downloads.
+    download_throttle: Throttle,
+    upload_throttle: Throttle,
     latest_failure_at: Option<Timestamp>,
     /// A probe has failed, and no request has succeeded since.
     has_outage: bool,
@@ -55,8 +55,10 @@ impl Link {
     }
 
     /// The failures during an outage say nothing about the requests that the server can handle.
-    pub(crate) fn on_success(&mut self, now: Timestamp) {
-        self.throttle.on_success();
+    pub(crate) fn on_success(&mut self, kind: &Kind, now: Timestamp) {
+        if let Some(throttle) = self.throttle_mut(kind) {
+            throttle.on_success();
+        }
         if std::mem::take(&mut self.has_outage) {
             self.lift_limits();
         }
@@ -74,7 +76,8 @@ impl Link {
 
     fn lift_limits(&mut self) {
         self.latest_failure_at = None;
-        self.throttle.stop_pacing();
+        self.download_throttle.stop_pacing();
+        self.upload_throttle.stop_pacing();
         self.read_size.lift_limit();
         for congestion in [&mut self.diffs, &mut self.downloads, &mut self.writes] {
             congestion.lift_limits();
@@ -83,7 +86,7 @@ impl Link {
 
     pub(crate) fn congestion(&self, kind: &Kind) -> &Congestion {
         match kind {
-            Kind::Diff | Kind::PostOnce => &self.diffs,
+            Kind::Diff | Kind::PostOnce | Kind::Single => &self.diffs,
             Kind::Read(_) | Kind::Attachment(_) => &self.downloads,
             Kind::Write(_) => &self.writes,
         }
@@ -91,9 +94,26 @@ impl Link {
 
     pub(crate) fn congestion_mut(&mut self, kind: &Kind) -> &mut Congestion {
         match kind {
-            Kind::Diff | Kind::PostOnce => &mut self.diffs,
+            Kind::Diff | Kind::PostOnce | Kind::Single => &mut self.diffs,
             Kind::Read(_) | Kind::Attachment(_) => &mut self.downloads,
             Kind::Write(_) => &mut self.writes,
+        }
+    }
+
+    /// Returns `None` for a request that only follows its own backoff.
+    pub(crate) fn throttle(&self, kind: &Kind) -> Option<&Throttle> {
+        match kind {
+            Kind::Read(_) | Kind::Attachment(_) => Some(&self.download_throttle),
+            Kind::Diff | Kind::Write(_) | Kind::PostOnce => Some(&self.upload_throttle),
+            Kind::Single => None,
+        }
+    }
+
+    pub(crate) fn throttle_mut(&mut self, kind: &Kind) -> Option<&mut Throttle> {
+        match kind {
+            Kind::Read(_) | Kind::Attachment(_) => Some(&mut self.download_throttle),
+            Kind::Diff | Kind::Write(_) | Kind::PostOnce => Some(&mut self.upload_throttle),
+            Kind::Single => None,
         }
     }
 
@@ -102,7 +122,7 @@ impl Link {
         match kind {
             Kind::Diff => Some(&self.diff_size),
             Kind::Write(_) => Some(&self.write_size),
-            Kind::Read(_) | Kind::Attachment(_) | Kind::PostOnce => None,
+            Kind::Read(_) | Kind::Attachment(_) | Kind::PostOnce | Kind::Single => None,
         }
     }
 
@@ -110,7 +130,7 @@ impl Link {
         match kind {
             Kind::Diff => Some(&mut self.diff_size),
             Kind::Write(_) => Some(&mut self.write_size),
-            Kind::Read(_) | Kind::Attachment(_) | Kind::PostOnce => None,
+            Kind::Read(_) | Kind::Attachment(_) | Kind::PostOnce | Kind::Single => None,
         }
     }
 }

@@ -80,19 +80,9 @@ impl Planner {
         for (_, job) in &self.jobs {
             job.add_load(&mut load, &self.link);
         }
-        for (position, (id, job)) in self.jobs.iter_mut().enumerate() {
-            let Some(command) = job.poll(&mut self.link, load, now) else {
-                continue;
-            };
-            let id = *id;
-            // Under a rate limit the jobs take turns, so that a pull cannot starve a push.
-            if matches!(command, Command::Send(_)) && self.link.throttle.is_pacing() {
-                let served = self.jobs.remove(position);
-                self.jobs.push(served);
-            }
-            return Some((id, command));
-        }
-        None
+        self.jobs
+            .iter_mut()
+            .find_map(|(id, job)| Some((*id, job.poll(&mut self.link, load, now)?)))
     }
 
     /// Returns when to poll again if no event occurs. `polled_at` is the time of the latest poll.

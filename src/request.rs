@@ -47,6 +47,8 @@ pub enum Method {
     Write,
     /// A request that the host has composed.
     PostOnce,
+    /// The same, if it may be repeated.
+    Single,
 }
 
 impl Method {
@@ -57,7 +59,12 @@ impl Method {
             Self::ReadLatest => Some(Self::ReadSingle),
             Self::MultipartAttachments => Some(Self::InlineAttachments),
             Self::InlineAttachments => Some(Self::Attachment),
-            Self::Diff | Self::ReadSingle | Self::Attachment | Self::Write | Self::PostOnce => None,
+            Self::Diff
+            | Self::ReadSingle
+            | Self::Attachment
+            | Self::Write
+            | Self::PostOnce
+            | Self::Single => None,
         }
     }
 
@@ -126,7 +133,8 @@ impl Request {
             | Method::ReadSingle
             | Method::Attachment
             | Method::Write
-            | Method::PostOnce => return None,
+            | Method::PostOnce
+            | Method::Single => return None,
         };
         let quorum = if self.single_replica { "&r=1" } else { "" };
         Some(String::from("_bulk_get?") + query + quorum)
@@ -140,8 +148,6 @@ pub enum Lookup {
     /// No documents. A browser caches a CORS preflight by its URL, so this has the query of the
     /// first read from CouchDB.
     Preflight,
-    /// Whether all replicas lack revisions that one of them has reported as missing.
-    MissingRevisions,
     /// The leaves of documents to upload, whose histories and stubs show which attachments the
     /// server already has.
     UploadBases,
@@ -157,7 +163,6 @@ impl Lookup {
     pub fn query(self) -> &'static str {
         match self {
             Self::Preflight => "revs=true&r=1",
-            Self::MissingRevisions => LATEST_QUERY,
             Self::UploadBases => "revs=true&att_encoding_info=true",
             Self::AttachmentEncodings => "att_encoding_info=true",
             Self::AttachmentData => INLINE_QUERY,
@@ -176,7 +181,7 @@ pub enum Outcome {
     Missing,
     /// The response says nothing about the revision.
     Omitted,
-    /// The item's row holds an error. An upload is sent again for each such outcome.
+    /// The item's row holds an error.
     Error,
 }
 

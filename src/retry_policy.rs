@@ -25,11 +25,14 @@ const TOO_MANY_REQUESTS: u16 = 429;
 const BAD_GATEWAY: u16 = 502;
 const SERVICE_UNAVAILABLE: u16 = 503;
 
-/// Tries of a single item before it is reported as failed. Few, because the host retries it later.
+/// Tries of a single item before it is reported as failed, which ends the attempt.
 const MAX_ITEM_TRIES: u32 = 3;
 
 /// The same for an upload that the server has responded to. PouchDB sends it only once.
 const MAX_REFUSED_UPLOAD_TRIES: u32 = 2;
+
+/// The same for a request without items that times out. The app's `fetch` may have waited for a login.
+const MAX_TIMED_OUT_TRIES: u32 = 2;
 
 /// Tries while the server is down or throttles. Their delays add up to about 16 s.
 const MAX_TRIES: u32 = 7;
@@ -74,8 +77,8 @@ pub(crate) struct FailedTry {
     pub(crate) is_unproven: bool,
     /// Requests have only timed out for a long time, and nothing points to a single item.
     pub(crate) is_silent: bool,
-    /// Retries have not helped the items before this one.
-    pub(crate) follows_failed_item: bool,
+    /// The request has timed out although it had the longest timeout.
+    pub(crate) had_extended_timeout: bool,
 }
 
 impl FailedTry {
@@ -84,13 +87,18 @@ impl FailedTry {
             return Decision::FailJob;
         }
         match self.failure.class {
+            // PouchDB's next request would have the new token, but this one was sent in parallel.
+            ErrorClass::ExpiredToken if self.failures == 1 => Decision::Retry,
+            _ if self.method == Method::Single => self.after_single_request(),
             // GETs are as fast as PouchDB, so this method is not worth a retry.
             class if class.is_transient() && self.method == Method::InlineAttachments => {
                 Decision::FallBack
             }
             ErrorClass::InvalidPart => Decision::FallBack,
             ErrorClass::Throttled => self.after_throttling(),
-            ErrorClass::Permanent | ErrorClass::Unsupported => self.after_permanent_error(),
+            ErrorClass::ExpiredToken | ErrorClass::Permanent | ErrorClass::Unsupported => {
+                self.after_permanent_error()
+            }
             ErrorClass::Rejected | ErrorClass::TooLarge => self.after_rejection(),
             ErrorClass::Network
             | ErrorClass::Timeout
@@ -108,6 +116,20 @@ impl FailedTry {
             ErrorClass::Network | ErrorClass::Throttled
         );
         decision == Decision::Retry || may_be_throttled
+    }
+
+    fn after_single_request(&self) -> Decision {
+        let max_tries = match self.failure.class {
+            ErrorClass::Throttled => MAX_TRIES,
+            ErrorClass::Timeout => MAX_TIMED_OUT_TRIES,
+            class if class.is_transient() => MAX_ITEM_TRIES,
+            _ => 1,
+        };
+        if self.failures < max_tries && !self.is_lasting() {
+            Decision::Retry
+        } else {
+            Decision::FailJob
+        }
     }
 
     fn after_throttling(&self) -> Decision {
@@ -223,7 +245,7 @@ impl FailedTry {
         } else {
             MAX_ITEM_TRIES
         };
-        self.failures < max_tries && !self.follows_failed_item && !self.is_lasting()
+        self.failures < max_tries && !self.had_extended_timeout && !self.is_lasting()
     }
 
     /// A small diff only holds IDs, which hardly break a connection. The next attempt sends them in

@@ -14,7 +14,6 @@ import { isLocal, isPlainRemote, serverOf, withDatabase } from '../databases/ope
 import { PlainDatabase } from '../databases/plain/plain-database.js';
 import { PouchDownloader } from '../databases/pouch/pouch-downloader.js';
 import type { Source } from '../databases/source.js';
-import { forEachPart } from '../pipeline/transfer.js';
 import { isPouchInstance } from '../pouchdb-internals/members.js';
 import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.js';
 import { docsOf } from '../protocol/bulk-get-results.js';
@@ -76,17 +75,20 @@ async function fetchPlanned(
   const downloader = source.createDownloader(context, { signal, readsLatest: true });
   const job = downloader.enqueue(revisions);
   const docs: Doc[] = [];
-  const undeliveredIds = new Set<string>();
-  await forEachPart(job, { waitsForAll: true }, (result) => {
+  let hasFailed = false;
+  // After a failure, the planner would find out about each further document by itself.
+  while (job.hasMore && !hasFailed) {
+    const result = await job.next(true);
     if (state.cancelled) throw cancelledError();
     for (const doc of result.docs) docs.push(doc);
     for (const entry of result.undelivered) {
       if (entry.reason === 'failed' && !mayBeErrorRow(source, entry.error)) throw entry.error;
-      if (entry.reason !== 'omitted') undeliveredIds.add(entry.revision.id);
+      hasFailed ||= entry.reason !== 'omitted';
     }
-  });
-  if (undeliveredIds.size === 0) return { ok: true, docs };
-  const undelivered = revisions.filter(({ id }) => undeliveredIds.has(id));
+  }
+  if (!hasFailed) return { ok: true, docs };
+  const deliveredIds = new Set(docs.map(({ _id }) => _id));
+  const undelivered = revisions.filter(({ id }) => !deliveredIds.has(id));
   const plainSource = new PlainDatabase(source.pouch, log, 'revisions were not delivered');
   const rest = await fetchPlain(plainSource, undelivered, context);
   return { ok: rest.ok, docs: docs.concat(rest.docs) };

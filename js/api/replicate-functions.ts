@@ -19,7 +19,7 @@ import {
   whyInvalid,
 } from '../pouchdb-internals/replication-options.js';
 import type { Options } from '../public-types.js';
-import { defineEmitterClasses, forwardWrites } from '../replication/emitters.js';
+import { defineEmitterClasses } from '../replication/emitters.js';
 import type { Call, CallDirection } from '../replication/extension.js';
 import { type StartParams, startReplication } from '../replication/replication-group.js';
 import { EXTENSIONS } from './extensions.js';
@@ -94,12 +94,6 @@ export function createReplicateFunctions(
     attachInspectorAndStart({
       ...common,
       call: { emitter, directions: [push, pull], pluginOptions },
-      repeat(completed) {
-        const { source, target } = completed;
-        const again = createDirection(source, target, { ...completed.options, retry: false });
-        forwardWrites(again.replication, emitter, completed === push ? 'push' : 'pull');
-        return startAlone(again, pluginOptions);
-      },
     });
     return emitter;
   };

@@ -6,7 +6,7 @@ interface RestartRule {
   message: string;
   /**
    * The next attempt may meet the same reason. So such restarts are delayed, and become a failure
-   * if they keep a replication from reaching the end of its feed.
+   * if they keep a replication from making progress.
    */
   mayRecur: boolean;
 }
@@ -19,20 +19,10 @@ const RESTART_RULES = {
   },
   restoreFoundByOtherDirection: { message: 'The server may have been restored', mayRecur: false },
   serverReplaced: { message: 'The server at this URL has been replaced', mayRecur: true },
-  replicaBehind: { message: 'A replica lacks pulled revisions', mayRecur: true },
 
   // The feed has to be read again.
-  feedInDoubt: {
-    message: 'A request has failed since the feed was read, so the source may have been restored',
-    mayRecur: true,
-  },
-  feedInterrupted: {
-    message: 'The feed was interrupted, and there are no checkpoints',
-    mayRecur: false,
-  },
-  feedOutdated: { message: 'The feed is out of date', mayRecur: true },
-  deniedOutOfOrder: {
-    message: 'Documents were denied before an earlier one had arrived',
+  interrupted: {
+    message: 'A request has failed, so the server may have been restored',
     mayRecur: true,
   },
   sequencesUnstable: {
@@ -64,10 +54,13 @@ export class RestartRequiredError extends FastSyncError {
   /** See {@link RestartRule.mayRecur}. */
   readonly mayRecur: boolean;
 
-  /** @param detail - Is added to the message. Must not contain credentials. */
-  constructor(reason: RestartReason, detail?: string) {
+  /**
+   * @param detail - Is added to the message. Must not contain credentials.
+   * @param cause - The failure that the app is told of if restarts do not help.
+   */
+  constructor(reason: RestartReason, detail?: string, cause?: unknown) {
     const { message, mayRecur } = RESTART_RULES[reason];
-    super(detail ? `${message}: ${detail}` : message, { code: 'fast_sync_restarts' });
+    super(detail ? `${message}: ${detail}` : message, { code: 'fast_sync_restarts', cause });
     this.restartReason = reason;
     this.mayRecur = mayRecur;
   }

@@ -1,6 +1,6 @@
 // A database as the place where checkpoints are stored. Both ends of a replication have this role.
 import type { Doc, NewDoc } from '../protocol/types.js';
-import type { Database, DatabaseRetryOptions } from './database.js';
+import type { Database } from './database.js';
 
 export interface CheckpointDatabase extends Database {
   /** An app that has replaced `put` expects to see a checkpoint for every batch. */
@@ -15,7 +15,4 @@ export interface CheckpointDatabase extends Database {
 
   /** @throws with status 409 after a conflict. */
   putCheckpoint(checkpoint: NewDoc): Promise<void>;
-
-  /** Runs a task that reads or writes a checkpoint. Only the plugin's own requests are retried. */
-  withCheckpointRetries<T>(task: () => Promise<T>, options: DatabaseRetryOptions): Promise<T>;
 }

@@ -4,11 +4,19 @@
 // An optional member is absent if a database has no use for it.
 import type { Log } from '../core/log.js';
 import type { Liveness } from '../http/liveness.js';
-import type { RetryOptions } from '../http/retry.js';
+import type { RequestFailures, RequestKind } from '../http/request-failures.js';
 import type { MethodName } from '../pouchdb-internals/builtin-code.js';
 import type { PouchInstance } from '../pouchdb-internals/members.js';
 
-export type DatabaseRetryOptions = Omit<RetryOptions, 'log' | 'liveness'>;
+export interface RepeatOptions {
+  kind: RequestKind;
+  /** Is told of each failure. */
+  failures?: RequestFailures | undefined;
+  /** Prevents further tries. It does not abort a request in flight. */
+  signal: AbortSignal;
+  /** Treat a proxy's 403 as throttling. Some proxies use it to limit parallel connections. */
+  competesWithUploads?: boolean;
+}
 
 export interface Database {
   /** The app's instance. */
@@ -31,6 +39,9 @@ export interface Database {
 
   /** Whether the method is PouchDB's own, with or without wrappers. */
   isUnmodified(name: MethodName): boolean;
+
+  /** Runs a request that cannot be split. Only on the planned route is it repeated if it fails. */
+  withRepeats<T>(request: () => Promise<T>, options: RepeatOptions): Promise<T>;
 
   /** @throws if the app has closed its instance, which the plugin's own requests would not notice. */
   assertOpen?(): void;

@@ -39,6 +39,9 @@ export interface Source extends CheckpointDatabase {
   /** Returns what reads documents and their attachments, for one attempt. */
   createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader;
 
+  /** Frees the attachments that were kept for later documents and attempts. */
+  releaseDownloads?(): void;
+
   /**
    * Call this before a prefetched result is used.
    *

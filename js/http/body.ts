@@ -8,6 +8,12 @@ import { getProperty, hasMethod, isRecord } from '../util/guards.js';
 import { parseJsonObject } from '../util/json.js';
 import { type EarlyResults, ResultsParser } from './results-parser.js';
 import { retryAfterOf } from './retry-after.js';
+import {
+  MAX_BODY_BYTES,
+  MAX_ERROR_PAGE_BYTES,
+  MAX_LIST_BYTES,
+  ResponseTooLargeError,
+} from './size-limits.js';
 import type { HttpResponse } from './types.js';
 
 /** Is called whenever part of a body arrives. */
@@ -55,16 +61,37 @@ export function canStreamText(response: HttpResponse): boolean {
   return isWebStream(body) || isNodeStream(body);
 }
 
-/** Yields the body in chunks. A body that is not a stream is yielded as one chunk. */
-export async function* readChunks(response: HttpResponse): AsyncGenerator<Bytes, void> {
+/**
+ * Yields the body in chunks. A body that is not a stream is yielded as one chunk.
+ *
+ * @throws {ResponseTooLargeError} after `maxBytes`.
+ */
+export async function* readChunks(
+  response: HttpResponse,
+  maxBytes: number,
+): AsyncGenerator<Bytes, void> {
+  let byteCount = 0;
+  for await (const chunk of chunksOf(response)) {
+    byteCount += chunk.length;
+    if (byteCount > maxBytes) throw new ResponseTooLargeError(response.url, maxBytes);
+    yield chunk;
+  }
+}
+
+/** Ending the iteration early closes the stream, because the app's `fetch` may ignore an abort. */
+async function* chunksOf(response: HttpResponse): AsyncGenerator<Bytes, void> {
   const body = bodyOf(response);
   if (isWebStream(body)) {
     // Safari cannot iterate over a web stream.
     const reader = body.getReader();
-    while (true) {
-      const { done, value } = await reader.read().catch(rethrowAsFetchError);
-      if (done) return;
-      yield value;
+    try {
+      while (true) {
+        const { done, value } = await reader.read().catch(rethrowAsFetchError);
+        if (done) return;
+        yield value;
+      }
+    } finally {
+      if (hasMethod(reader, 'cancel')) void whenSettled(reader.cancel());
     }
   }
   if (isNodeStream(body)) {
@@ -76,8 +103,13 @@ export async function* readChunks(response: HttpResponse): AsyncGenerator<Bytes,
   yield isBytes(data) ? data : new Uint8Array(data);
 }
 
-/** Reads the complete body as text, without reporting progress. */
-export async function readText(response: HttpResponse): Promise<string> {
+/** Like {@link streamText}, without reporting progress. */
+export function readText(response: HttpResponse): Promise<string> {
+  return streamText(response, () => {});
+}
+
+/** Reads a body that is no stream. Only the `fetch` that has buffered it could limit its size. */
+async function readWholeText(response: HttpResponse): Promise<string> {
   // An error page may not be JSON.
   const needsJsonMethod = response.ok && isReplaced(response, 'json');
   if (response.text && !needsJsonMethod) return response.text();
@@ -89,26 +121,34 @@ export async function readText(response: HttpResponse): Promise<string> {
  *
  * @param earlyResults - Receives the complete elements of `results` while a slow body is arriving,
  *   and if the body is truncated. They are removed from the returned text.
+ * @param maxBytes - The limit for the text of a successful response, without those elements.
+ * @throws {ResponseTooLargeError} if the body exceeds a limit.
  * @throws {CutoffError} if `earlyResults` asks for it. The caller has to abort the request.
  */
 export async function streamText(
   response: HttpResponse,
   onProgress: ProgressCallback,
   earlyResults?: EarlyResults,
+  maxBytes = MAX_BODY_BYTES,
 ): Promise<string> {
   if (!canStreamText(response)) {
-    const text = await readText(response);
+    const text = await readWholeText(response);
     onProgress(text.length);
     return text;
   }
   const parser = new ResultsParser(earlyResults);
-  const chunks = readChunks(response);
+  const maxTotalBytes = response.ok ? Math.max(maxBytes, MAX_LIST_BYTES) : MAX_ERROR_PAGE_BYTES;
+  const chunks = readChunks(response, maxTotalBytes);
   try {
     while (!parser.isCutOff) {
       const { done, value: chunk } = await chunks.next();
       if (done) break;
       onProgress(chunk.length);
       parser.push(chunk);
+      if (parser.heldBytes > maxBytes && !parser.flush()) {
+        await chunks.return();
+        throw new ResponseTooLargeError(response.url, maxBytes);
+      }
     }
     if (parser.isCutOff) throw new CutoffError();
   } catch (error) {

@@ -6,12 +6,13 @@ import { startTimeout } from '../platform/timers.js';
 import { createAbortController, onAbort, whenSettled } from '../util/async.js';
 import { CutoffError, streamText } from './body.js';
 import { BufferedResponse } from './buffered-response.js';
+import { canCheckConnections, withConnectionCheck } from './connection-check.js';
 import { Deadline } from './deadline.js';
 import type { Liveness } from './liveness.js';
 import { LockoutGuard } from './lockout-guard.js';
 import { withSlotRevocation } from './longpoll-slots.js';
-import { withLiveness, withLockoutGuard, withTokenRenewal } from './middleware.js';
-import { canCheckConnections, FirstContact, withConnectionCheck } from './repeated-gets.js';
+import { withLiveness, withLockoutGuard } from './middleware.js';
+import { withWaitForStart } from './server-start.js';
 import { isLocalDocUrl, type Transport } from './transport.js';
 import type { AdapterInit, ClientInit, HttpResponse, Send } from './types.js';
 
@@ -35,7 +36,7 @@ export class HttpClient {
   readonly login: Pick<LockoutGuard, 'isAccepted' | 'hasSentPassword'>;
   readonly #options: HttpClientOptions;
   readonly #lockoutGuard: LockoutGuard;
-  readonly #firstContact: FirstContact;
+  readonly #sendThroughSteps: Send;
   /** Aborts all requests except those for checkpoints. */
   #requestController = createAbortController();
   /** Aborts later than `#requestController`, so that the final checkpoint can be written. */
@@ -59,8 +60,7 @@ export class HttpClient {
     if (transport.usesGlobalFetch) send = withConnectionCheck(send, liveness);
     send = withLiveness(send, liveness);
     send = withLockoutGuard(send, this.#lockoutGuard, liveness);
-    if (transport.usesAppFetch) send = withTokenRenewal(send, this.#lockoutGuard);
-    this.#firstContact = new FirstContact(send, liveness);
+    this.#sendThroughSteps = withWaitForStart(send, liveness);
   }
 
   /** Aborts when the client is closed or its connections are reset. */
@@ -157,7 +157,7 @@ export class HttpClient {
       if (deadline.hasTimedOut) this.liveness.markConnectionsStale();
     });
     const context = contextOf(url, init);
-    return this.#firstContact.send(url, { ...init, settings, signal, deadline, context });
+    return this.#sendThroughSteps(url, { ...init, settings, signal, deadline, context });
   }
 
   async #transmit(

@@ -9,6 +9,7 @@ import { unrefTimer } from '../platform/environment.js';
 import { startTimeout, type Timer } from '../platform/timers.js';
 import { onAbort } from '../util/async.js';
 import { originOf } from '../util/url.js';
+import { ResponseTooLargeError } from './size-limits.js';
 
 /** What a request shows about the queue of its origin. Times are values of `performance.now()`. */
 interface QueueEntry {
@@ -93,6 +94,8 @@ export class Deadline {
         step().then(resolve, reject);
       });
     } catch (error) {
+      // The rest of the response would occupy the connection.
+      if (error instanceof ResponseTooLargeError) this.#controller.abort();
       throw timeoutError ?? error;
     } finally {
       clearTimeout(this.#timer);
@@ -111,18 +114,14 @@ export class Deadline {
     }
   }
 
-  /** Waits for `task`. While `isExpected()` holds, a timeout only ends this wait, and starts anew. */
-  tolerateTimeout<T>(task: Promise<T>, isExpected: () => boolean): Promise<T | 'timeout'> {
-    const timeout = new Promise<'timeout'>((resolve) => {
-      this.#toleratesTimeout = () => {
-        if (!isExpected()) return false;
-        resolve('timeout');
-        return true;
-      };
-    });
-    return Promise.race([task, timeout]).finally(() => {
+  /** Waits for `task`. If `tolerates()` returns true at a timeout, that time starts anew. */
+  async tolerateTimeouts<T>(task: Promise<T>, tolerates: () => boolean): Promise<T> {
+    this.#toleratesTimeout = tolerates;
+    try {
+      return await task;
+    } finally {
       this.#toleratesTimeout = undefined;
-    });
+    }
   }
 
   /**

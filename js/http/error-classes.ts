@@ -1,4 +1,4 @@
-// Classifies the errors of all requests, including the engine's, and limits their tries.
+// Classifies the errors of all requests, including the engine's.
 import { hasStatus, inspectError, isDenial } from '../core/errors.js';
 import { getNumber, isRecord } from '../util/guards.js';
 
@@ -52,30 +52,12 @@ const CLASS_BY_CODE = new Map<string | undefined, ErrorClass>([
   ['fast_sync_stalled', 'timeout'],
   ['fast_sync_bad_json', 'invalidResponse'],
   ['fast_sync_bad_shape', 'invalidResponse'],
+  ['fast_sync_response_too_large', 'permanent'],
   ['fast_sync_restarts', 'permanent'],
   ['fast_sync_events_withheld', 'permanent'],
   ['fast_sync_storage_full', 'permanent'],
   ['fast_sync_database_closed', 'permanent'],
 ]);
-
-/**
- * How often a request is tried. Most classes get few tries, so that an outage is reported within a
- * second. The delays between the tries of a throttled request add up to about 16 s.
- */
-export const MAX_TRIES: Readonly<Record<ErrorClass, number>> = {
-  throttled: 7,
-  network: 3,
-  invalidResponse: 3,
-  serverError: 3,
-  gatewayError: 3,
-  // The app's `fetch` may have waited for a login.
-  timeout: 2,
-  tooLarge: 1,
-  rejected: 1,
-  unsupported: 1,
-  permanent: 1,
-  unknown: 1,
-};
 
 const appNetworkErrors = new WeakSet<object>();
 

@@ -5,22 +5,19 @@ import { requestError } from '../core/errors.js';
 import type { Log } from '../core/log.js';
 import { DEFAULT_STALL_TIMEOUT_MS } from '../core/options.js';
 import { isNodeBuild } from '../platform/environment.js';
-import { resolveWithin, sleep, whenSettled } from '../util/async.js';
+import { onAbort, resolveWithin, sleep, whenSettled } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
 import { originOf } from '../util/url.js';
 import { hasQueueMovedSince } from './deadline.js';
 import { responseStatusOf } from './error-classes.js';
-import { FailureClock } from './failure-clock.js';
 import { closeIdleConnections } from './node-agent.js';
+import type { RequestFailures } from './request-failures.js';
 
 /** The server is probed once it has been silent for this share of the `stallTimeout` option. */
 const SILENCE_SHARE = 0.8;
 
 /** The time for that probe's response, so that an outage is reported within `stallTimeout`. */
 const PROBE_SHARE = 0.15;
-
-/** How long the report of a lasting failure waits to learn whether the server can be reached. */
-const MAX_REPORT_DELAY_MS = 900;
 
 /**
  * How long a server may take to start, as a multiple of the `stallTimeout` option. By default that
@@ -44,7 +41,6 @@ export interface LivenessOptions {
 
 /** Times are values of `performance.now()`. */
 export class Liveness {
-  readonly clock = new FailureClock(() => this.#checkReachability());
   readonly databaseUrl: string;
   readonly origin: string;
   readonly stallTimeoutMs: number;
@@ -54,7 +50,8 @@ export class Liveness {
   #firstRequestAt: number | undefined;
   /** A gateway may serve other paths while the database's server is still starting. */
   #hasDatabaseResponded = false;
-  #failureCount = 0;
+  /** Those of the running attempts that use the database. */
+  readonly #watchers = new Set<RequestFailures>();
   /** Shared by requests that fail at the same time. */
   #runningProbe: Promise<Health> | undefined;
 
@@ -90,9 +87,15 @@ export class Liveness {
     return staleOrigins.get(this.origin);
   }
 
-  /** Grows whenever the server may have been down. One request may count more than once. */
-  get failureCount(): number {
-    return this.#failureCount;
+  /** What follows the requests that both directions of a `sync` share. */
+  get sharedFailures(): RequestFailures | undefined {
+    const [first] = this.#watchers;
+    return first;
+  }
+
+  watch(failures: RequestFailures, signal: AbortSignal): void {
+    this.#watchers.add(failures);
+    onAbort(signal, () => this.#watchers.delete(failures));
   }
 
   /** Whether the server itself has responded. A 5xx status may come from a proxy. */
@@ -107,17 +110,15 @@ export class Liveness {
   /** Call this when the headers or a part of the body of a response have arrived. */
   recordResponse(status = 200, url = this.databaseUrl): void {
     this.#isReachable = true;
-    this.clock.recordOutcome(status >= 500 || status === 429);
     if (status >= 500) return;
     this.#lastDataAt = performance.now();
     this.#hasDatabaseResponded ||= url.startsWith(this.databaseUrl);
-    this.clock.recordSuccess('response');
+    for (const failures of this.#watchers) failures.recordSuccess('response');
   }
 
   /** Call this when a request has ended without a response, unless it was cancelled. */
   recordNoResponse(): void {
     this.#isReachable = false;
-    this.clock.recordOutcome(true);
   }
 
   /** For a request of PouchDB's adapter, of which only the error is known. */
@@ -130,9 +131,9 @@ export class Liveness {
         error instanceof SyntaxError || getProperty(error, 'type') === 'invalid-json';
   }
 
-  /** Call this for any failure that may hide an outage, during which the server may be restored. */
-  recordInterruption(): void {
-    this.#failureCount += 1;
+  /** For the plain route, where it is unknown which direction has sent the request. */
+  recordOutage(error: unknown): void {
+    for (const failures of this.#watchers) failures.recordOutage(error);
   }
 
   /**
@@ -158,7 +159,8 @@ export class Liveness {
     const context = { operation: 'Waiting for the server', url: this.databaseUrl };
     const details = { code: 'fast_sync_stalled' } as const;
     this.recordNoResponse();
-    this.clock.report('response', requestError(context, 'it does not respond', details));
+    const error = requestError(context, 'it does not respond', details);
+    for (const failures of this.#watchers) failures.report('response', error);
   }
 
   /** Sends one small request, which concurrent callers share. Never rejects. */
@@ -206,9 +208,5 @@ export class Liveness {
       log.debug('The server does not respond', error);
       return 'down';
     }
-  }
-
-  async #checkReachability(): Promise<void> {
-    if (!this.#isReachable) await resolveWithin(this.probe(), MAX_REPORT_DELAY_MS);
   }
 }

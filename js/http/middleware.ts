@@ -6,20 +6,6 @@ import type { Liveness } from './liveness.js';
 import type { LockoutGuard } from './lockout-guard.js';
 import { createHeadersLike, type Send } from './types.js';
 
-/**
- * The app's `fetch` may renew its token when it sees a 401. PouchDB's later requests would use
- * the new token, but ours were sent in parallel with the old one, so each read gets a second try.
- * An optional one does not, because a gateway may refuse it with any token, as it does `GET /`.
- */
-export function withTokenRenewal(send: Send, guard: LockoutGuard): Send {
-  return async (url, init) => {
-    const response = await send(url, init);
-    const isWrite = init.method === 'PUT' || url.endsWith('/_bulk_docs');
-    const mayRepeat = !isWrite && !init.settings.isOptional && !guard.hasSentPassword;
-    return response.status === 401 && mayRepeat ? send(url, init) : response;
-  };
-}
-
 /** Sends a request once the guard allows it, and tells the guard about its credentials. */
 export function withLockoutGuard(send: Send, guard: LockoutGuard, liveness: Liveness): Send {
   const { databaseUrl } = liveness;
@@ -64,18 +50,16 @@ export function withLockoutGuard(send: Send, guard: LockoutGuard, liveness: Live
   };
 }
 
-/** Reports each outcome. The failure of an optional request is no interruption. */
+/** Reports each outcome. */
 export function withLiveness(send: Send, liveness: Liveness): Send {
   return async (url, init) => {
-    const { settings, signal, deadline } = init;
+    const { signal, deadline } = init;
     try {
       const response = await send(url, init);
       liveness.recordResponse(response.status, url);
-      if (response.status >= 500 && !settings.isOptional) liveness.recordInterruption();
       return response;
     } catch (error) {
       if (!signal.aborted || deadline.hasTimedOut) liveness.recordNoResponse();
-      if (!settings.isOptional) liveness.recordInterruption();
       throw error;
     }
   };

@@ -3,9 +3,11 @@
 //
 // Elements are found by counting brackets, because line breaks differ between servers and versions.
 // A body that arrives quickly and is not too large is never scanned, and goes to `JSON.parse` in
-// one piece.
+// one piece. Until it is parsed, it is kept as bytes, which do not fill the JavaScript heap. Each
+// byte is scanned at most once.
 import { type Bytes, createTextDecoder } from '../platform/binary.js';
 import { isNodeBuild } from '../platform/environment.js';
+import { isArray } from '../util/guards.js';
 
 /**
  * How often complete elements are delivered. A filtered feed may send one row every few seconds.
@@ -18,25 +20,27 @@ const AWAITED_FLUSH_DELAY_MS = 20;
 /** The same in Node, which stores a whole page so quickly that an extra batch rarely pays off. */
 const NODE_AWAITED_FLUSH_DELAY_MS = 150;
 
-/** How many characters at the end of a body are checked for its closing brace. */
+/** How many bytes at the end of a body are checked for its closing brace. */
 const TAIL_LENGTH = 8;
 
-/**
- * If no element is complete at the size limit, the text has to grow by this factor before it is
- * scanned again. Scanning a large document after every chunk would take quadratic time.
- */
-const RESCAN_GROWTH_FACTOR = 1.25;
+const RESULTS_START = /^\s*\{\s*"results"\s*:\s*\[$/;
 
-const RESULTS_START = /^\s*\{\s*"results"\s*:\s*\[/;
+// In UTF-8, these bytes are never part of another character.
+const QUOTE = 0x22;
+const BACKSLASH = 0x5c;
+const OPENING_BRACKET = 0x5b;
+const CLOSING_BRACKET = 0x5d;
+const OPENING_BRACE = 0x7b;
+const CLOSING_BRACE = 0x7d;
 
 export interface EarlyResults {
   /**
    * Receives elements of `results` in order. If it throws, these and all later elements stay in the
    * text, so that parsing the complete body reports the problem.
    *
-   * @param textLength - The number of characters that the elements took up.
+   * @param byteCount - The number of bytes that the elements took up.
    */
-  onResults(results: unknown[], textLength: number): void;
+  onResults(results: unknown[], byteCount: number): void;
   /** Whether a delivery may end with this element. By default, any element may. */
   canEndWith?(result: unknown): boolean;
   /** While this returns a number, that many elements are delivered as soon as they are complete. */
@@ -50,26 +54,28 @@ export interface EarlyResults {
 export class ResultsParser {
   #consumer: EarlyResults | undefined;
   readonly #decoder = createTextDecoder();
-  #text = '';
+  /** Starts with the bytes that have not been delivered. The rest is room for later ones. */
+  #buffer = new Uint8Array(0);
+  #heldBytes = 0;
   #flushedAt = performance.now();
   /** The bytes that have arrived since the last delivery at the size limit. */
   #byteCount = 0;
-  /** The value of `#byteCount` at which the text is scanned next. */
-  #scanAtBytes: number;
   #isCutOff = false;
 
-  /** Whether the start of the array was found, and removed from the text. */
+  /** Whether the start of the array was found, and removed from the buffer. */
   #isInResults = false;
   #scanIndex = 0;
+  #isInString = false;
   /** The number of open brackets inside the array at `#scanIndex`. It is -1 after the array. */
   #depth = 0;
-  #elementStartIndex = 0;
-  readonly #undelivered: { result: unknown; endIndex: number }[] = [];
+  /** Where each complete element ends in the buffer. */
+  #endIndexes: number[] = [];
+  /** How many of the first elements are known not to be able to end a delivery. */
+  #rejectedCount = 0;
 
   /** @param consumer - Without it, the parser only collects the text. */
   constructor(consumer?: EarlyResults) {
     this.#consumer = consumer;
-    this.#scanAtBytes = consumer?.maxBytes ?? Infinity;
   }
 
   /** Whether the consumer has received all that it wants, although the array continues. */
@@ -77,18 +83,23 @@ export class ResultsParser {
     return this.#isCutOff;
   }
 
+  /** The size of what has arrived, and has not been delivered. */
+  get heldBytes(): number {
+    return this.#heldBytes;
+  }
+
   /** Whether the text so far ends like a JSON object. */
   get looksComplete(): boolean {
-    return /\}\s*$/.test(this.#text.slice(-TAIL_LENGTH));
+    return /\}\s*$/.test(this.#decode(Math.max(0, this.#heldBytes - TAIL_LENGTH)));
   }
 
   push(chunk: Bytes): void {
-    this.#text += this.#decoder.decode(chunk, { stream: true });
+    this.#append(chunk);
     this.#byteCount += chunk.length;
     const elapsedMs = performance.now() - this.#flushedAt;
     const awaitedCount = this.#consumer?.getAwaitedCount?.();
     const awaitedDelayMs = isNodeBuild() ? NODE_AWAITED_FLUSH_DELAY_MS : AWAITED_FLUSH_DELAY_MS;
-    if (this.#byteCount >= this.#scanAtBytes) this.#flushAtSizeLimit();
+    if (this.#byteCount >= (this.#consumer?.maxBytes ?? Infinity)) this.#flushAtSizeLimit();
     else if (elapsedMs >= FLUSH_INTERVAL_MS) this.flush();
     else if (awaitedCount && elapsedMs >= awaitedDelayMs) this.#tryToDeliver(awaitedCount);
   }
@@ -99,95 +110,109 @@ export class ResultsParser {
     return this.#tryToDeliver();
   }
 
+  /** Returns the body without the elements that were delivered. */
+  finish(): string {
+    const text = this.#decode(0);
+    return this.#isInResults ? `{"results":[${withoutLeadingComma(text)}` : text;
+  }
+
+  #append(chunk: Bytes): void {
+    const neededBytes = this.#heldBytes + chunk.length;
+    if (neededBytes > this.#buffer.length) {
+      const larger = new Uint8Array(neededBytes + this.#heldBytes);
+      larger.set(this.#buffer.subarray(0, this.#heldBytes));
+      this.#buffer = larger;
+    }
+    this.#buffer.set(chunk, this.#heldBytes);
+    this.#heldBytes = neededBytes;
+  }
+
+  #flushAtSizeLimit(): void {
+    if (!this.flush()) return;
+    this.#isCutOff = Boolean(this.#consumer?.cutsOff) && this.#depth >= 0;
+    this.#byteCount = 0;
+  }
+
   /** @param count - How many elements to deliver, if there are that many. Default: all. */
   #tryToDeliver(count?: number): boolean {
     if (!this.#consumer) return false;
     try {
-      this.#scan();
-      if (count !== undefined && this.#undelivered.length < count) return false;
-      return this.#deliver(this.#consumer, count);
+      if (!this.#isInResults) this.#findResults();
+      if (this.#isInResults) this.#findElements();
+      if (count !== undefined && this.#endIndexes.length < count) return false;
+      return this.#deliver(this.#consumer, count ?? this.#endIndexes.length);
     } catch {
-      // The caller finds the same problem when it parses the remaining text.
+      // The caller finds any problem when it parses the remaining text.
       this.#consumer = undefined;
       return false;
     }
   }
 
-  /** Returns the body without the elements that were delivered. */
-  finish(): string {
-    this.#text += this.#decoder.decode();
-    if (!this.#isInResults) return this.#text;
-    return `{"results":[${this.#text.replace(/^\s*,/, '')}`;
-  }
-
-  #flushAtSizeLimit(): void {
-    if (!this.flush()) {
-      this.#scanAtBytes = this.#byteCount * RESCAN_GROWTH_FACTOR;
-      return;
-    }
-    const { maxBytes = Infinity, cutsOff = false } = this.#consumer ?? {};
-    this.#isCutOff = cutsOff && this.#depth >= 0;
-    this.#byteCount = 0;
-    this.#scanAtBytes = maxBytes;
-  }
-
-  #deliver(consumer: EarlyResults, maxCount = Infinity): boolean {
-    const candidates = this.#undelivered.slice(0, maxCount);
-    const isBoundary = candidates.map(({ result }) => consumer.canEndWith?.(result) ?? true);
-    const elements = this.#undelivered.splice(0, isBoundary.lastIndexOf(true) + 1);
-    const lastElement = elements[elements.length - 1];
-    if (!lastElement) return false;
-    const results = elements.map(({ result }) => result);
-    consumer.onResults(results, lastElement.endIndex);
-    this.#discardText(lastElement.endIndex);
+  #deliver(consumer: EarlyResults, maxCount: number): boolean {
+    const canEndWith = (position: number) =>
+      consumer.canEndWith?.(this.#parse(position, position + 1)[0]) ?? true;
+    let count = maxCount;
+    while (count > this.#rejectedCount && !canEndWith(count - 1)) count -= 1;
+    if (count <= this.#rejectedCount) count = 0;
+    this.#rejectedCount = Math.max(this.#rejectedCount, maxCount) - count;
+    const byteCount = this.#endIndexes[count - 1];
+    if (byteCount === undefined) return false;
+    consumer.onResults(this.#parse(0, count), byteCount);
+    this.#endIndexes = this.#endIndexes.slice(count).map((index) => index - byteCount);
+    this.#discard(byteCount);
     return true;
   }
 
-  #discardText(length: number): void {
-    this.#text = this.#text.slice(length);
-    this.#scanIndex -= length;
-    this.#elementStartIndex -= length;
-    for (const element of this.#undelivered) element.endIndex -= length;
+  /** Parses the complete elements from the position `start` up to, but without, `end`. */
+  #parse(start: number, end: number): unknown[] {
+    const text = this.#decode(this.#endIndexes[start - 1] ?? 0, this.#endIndexes[end - 1]);
+    const elements: unknown = JSON.parse(`[${withoutLeadingComma(text)}]`);
+    return isArray(elements) ? elements : [];
   }
 
-  #scan(): void {
-    if (!this.#isInResults) {
-      const start = RESULTS_START.exec(this.#text);
-      if (!start) return;
-      this.#isInResults = true;
-      this.#text = this.#text.slice(start[0].length);
-    }
-    const text = this.#text;
-    for (; this.#scanIndex < text.length && this.#depth >= 0; this.#scanIndex++) {
-      const character = text[this.#scanIndex];
-      if (character === '"') {
-        const closingIndex = findClosingQuote(text, this.#scanIndex);
-        if (closingIndex === undefined) return;
-        this.#scanIndex = closingIndex;
-      } else if (character === '{' || character === '[') {
-        if (this.#depth === 0) this.#elementStartIndex = this.#scanIndex;
+  #decode(startIndex: number, endIndex = this.#heldBytes): string {
+    return this.#decoder.decode(this.#buffer.subarray(startIndex, endIndex));
+  }
+
+  #discard(byteCount: number): void {
+    this.#buffer = this.#buffer.subarray(byteCount);
+    this.#heldBytes -= byteCount;
+    this.#scanIndex -= byteCount;
+  }
+
+  /** @throws if the body starts with anything else. */
+  #findResults(): void {
+    const index = this.#buffer
+      .subarray(0, this.#heldBytes)
+      .indexOf(OPENING_BRACKET, this.#scanIndex);
+    this.#scanIndex = index < 0 ? this.#heldBytes : index + 1;
+    if (index < 0) return;
+    if (!RESULTS_START.test(this.#decode(0, this.#scanIndex))) throw new SyntaxError('No results');
+    this.#isInResults = true;
+    this.#discard(this.#scanIndex);
+  }
+
+  #findElements(): void {
+    const bytes = this.#buffer.subarray(0, this.#heldBytes);
+    let index = this.#scanIndex;
+    for (; index < bytes.length && this.#depth >= 0; index++) {
+      const byte = bytes[index];
+      if (byte === QUOTE) {
+        this.#isInString = !this.#isInString;
+      } else if (this.#isInString) {
+        // This skips the escaped byte, even if that has yet to arrive.
+        if (byte === BACKSLASH) index += 1;
+      } else if (byte === OPENING_BRACE || byte === OPENING_BRACKET) {
         this.#depth += 1;
-      } else if (character === '}' || character === ']') {
+      } else if (byte === CLOSING_BRACE || byte === CLOSING_BRACKET) {
         this.#depth -= 1;
-        if (this.#depth === 0) this.#completeElement(this.#scanIndex + 1);
+        if (this.#depth === 0) this.#endIndexes.push(index + 1);
       }
     }
-  }
-
-  #completeElement(endIndex: number): void {
-    const result: unknown = JSON.parse(this.#text.slice(this.#elementStartIndex, endIndex));
-    this.#undelivered.push({ result, endIndex });
+    this.#scanIndex = index;
   }
 }
 
-/** Returns the index of the quote that ends a JSON string, or `undefined` if it has not arrived. */
-function findClosingQuote(text: string, openingIndex: number): number | undefined {
-  let index = text.indexOf('"', openingIndex + 1);
-  while (index >= 0) {
-    let backslashCount = 0;
-    while (text[index - 1 - backslashCount] === '\\') backslashCount += 1;
-    if (backslashCount % 2 === 0) return index;
-    index = text.indexOf('"', index + 1);
-  }
-  return undefined;
+function withoutLeadingComma(text: string): string {
+  return text.replace(/^\s*,/, '');
 }

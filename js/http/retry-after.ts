@@ -1,6 +1,9 @@
 // Reads the delay that a server asks for.
 import { getNumber, getProperty, isString } from '../util/guards.js';
 
+/** If the server asks for a longer delay, the attempt fails. It equals the planner's limit. */
+export const MAX_RETRY_DELAY_MS = 60_000;
+
 /**
  * Parses a `Retry-After` header, which holds seconds or a date (RFC 9110, section 10.2.3).
  *

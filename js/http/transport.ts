@@ -128,11 +128,6 @@ export class Transport {
     }
   }
 
-  /**
-   * Repeats a GET at once if the server has just closed the keep-alive connection. Other methods
-   * are retried by their callers: the server may have been restored, so a checkpoint has to be read
-   * again before it is written.
-   */
   async #sendWithNodeFetch(
     nodeFetch: Fetch,
     url: string,
@@ -144,12 +139,9 @@ export class Transport {
     } catch (error) {
       const { code } = inspectError(error);
       const wasConnectionClosed = code === 'ECONNRESET' || code === 'EPIPE';
-      if (!agent || !wasConnectionClosed || init.signal.aborted) throw error;
-      // The other idle connections may be closed too, and would make the retries fail.
-      closeIdleConnections(url);
-      // After a request without a response, this one had a new connection.
-      if ((init.method ?? 'GET') !== 'GET' || this.#isUnreachable) throw error;
-      return nodeFetch(url, init);
+      // The other idle connections may be closed too, and would make the repeats fail.
+      if (wasConnectionClosed) closeIdleConnections(url);
+      throw error;
     }
   }
 }

@@ -1,13 +1,12 @@
 // Skips a diff in two cases: the target was empty or nearly so a moment ago, or the local feed ends
 // with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
-//
-// The comparison of pulled revisions is only postponed. See replication/known-revisions/.
+import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import { totalStubBytes } from '../databases/common/attachments.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
 import { attachmentsOf, leavesOfAll } from '../protocol/revisions.js';
 import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Doc, RevisionRef } from '../protocol/types.js';
+import type { Change, Doc } from '../protocol/types.js';
 import { utf8Length } from '../util/json.js';
 import { maxQueuedChangesOf } from './batch-limits.js';
 import type { TransferContext } from './context.js';
@@ -17,13 +16,6 @@ const MAX_SMALL_BATCH_CHANGES = 50;
 
 /** Uploading this much in vain takes about one round trip on a slow uplink, as the diff would. */
 const MAX_UNCOMPARED_BYTES = 8_000;
-
-/** What a push knows about the revisions that came from its target. */
-export interface PullHints {
-  wasPulled(revision: RevisionRef): boolean;
-  /** Takes over the comparison of a change if all its leaves were pulled, and returns whether. */
-  postpone(change: Change): boolean;
-}
 
 /** What is known about the target when an attempt starts. */
 export interface DiffHints {
@@ -35,8 +27,8 @@ export interface DiffHints {
   hasRunBefore?: boolean;
   /** An earlier attempt has failed, so every change is compared until the end of the feed. */
   isRetry?: boolean;
-  /** Only for a push from a local database to a server. */
-  pulls?: PullHints;
+  /** For a push from a local database to a server, the revisions that have just come from there. */
+  pulls?: Pick<RevisionSet, 'has'> | undefined;
   /** Resolves with the revisions that were written ahead of the feed. */
   writtenAhead?: Promise<RevisionSet>;
 }
@@ -69,11 +61,12 @@ export class DiffShortcuts {
     this.#comparesUpToSeq = Math.max(this.#comparesUpToSeq, seq);
   }
 
-  /** Postpones the changes that were pulled from the target, and returns the others. */
-  postponeEchoes(changes: Change[]): Change[] {
+  /** Returns the changes that were pulled from the target, if there are enough to delay an edit. */
+  findEchoes(changes: Change[]): Change[] {
     const { pulls, isRetry } = this.#hints;
-    if (!pulls || isRetry || !this.#context.target.canSkipDiff) return changes;
-    return changes.filter((change) => !pulls.postpone(change));
+    if (!pulls || isRetry || changes.length < BUILTIN_BATCH_SIZE) return [];
+    const echoes = changes.filter(({ leaves }) => leaves.every((leaf) => pulls.has(leaf)));
+    return echoes.length >= BUILTIN_BATCH_SIZE / 2 ? echoes : [];
   }
 
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {
@@ -137,7 +130,7 @@ export class DiffShortcuts {
     const { pulls } = this.#hints;
     if (!pulls || !(await this.#isSmallTail(changes))) return false;
     const hasConflicts = changes.some(({ leaves }) => leaves.length > 1);
-    if (hasConflicts || leavesOfAll(changes).some((leaf) => pulls.wasPulled(leaf))) return false;
+    if (hasConflicts || leavesOfAll(changes).some((leaf) => pulls.has(leaf))) return false;
     const answers = await this.#context.hooks.run((each) => each.mayTargetHave?.(changes));
     return !answers.includes(true);
   }

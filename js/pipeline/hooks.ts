@@ -19,15 +19,16 @@ export interface Hooks {
   beforeFeed?(transfer: TransferAhead): Done;
   /** The checkpoints have been read, and no batch has been taken. */
   afterStart?(start: Start): Done;
-  /** The loop has taken a batch. The page at the end of the feed is an empty one. */
-  beforeBatch?(batch: BatchInfo): Done;
+  /** The first pass has taken a batch. The page at the end of the feed is an empty one. */
+  beforeBatch?(page: ChangesPage): Done;
+  /** The batches of the two passes overlap. Later hooks get the same array of `changes`. */
   afterDiff?(changes: Change[], diff: DiffResult): Done;
   beforeWrite?(docs: Doc[]): Done;
   /** A part of a batch was written or has failed. Its `change` event follows. Not for `beforeFeed`. */
-  afterWrite?(result: WriteResult): Done;
-  /** A batch is finished, or changes needed none. Their checkpoint is at most scheduled. */
+  afterWrite?(result: WriteResult, changes: Change[]): Done;
+  /** A batch is finished, or has failed. Its checkpoint is at most scheduled. */
   afterAdvance?(advance: Advance): Done;
-  /** The feed has no more changes at the moment. */
+  /** The feed has no more changes at the moment, and none is skipped. */
   afterCatchUp?(): Done;
   /** A one-shot replication has emitted `paused`, and is about to emit `complete`. */
   beforeComplete?(): Done;
@@ -58,40 +59,29 @@ export interface Start {
   replicationId: string;
   /** The sequence that both checkpoints have reached, or 0. */
   checkpointSeq: Seq;
-  /** Where the feed starts. That is later if an earlier attempt has left documents waiting. */
-  since: Seq;
-  /** Both checkpoints have a session in common, so this replication has run before. */
-  sharesSession: boolean;
-  /** The server's checkpoint is behind the local one, which `onDoubt` has reported. */
-  wasServerBehind: boolean;
   checkpoints: CheckpointControl;
 }
 
 /** `Checkpointer` documents the members. */
 export interface CheckpointControl {
-  readonly hasEchoes: boolean;
-  flush(options: { isAwaited: boolean }): Promise<void>;
-  flushUnconfirmed(): Promise<void>;
-}
-
-export interface BatchInfo {
-  readonly page: ChangesPage;
-  /** Where the changes come from. Deferred ones have already been transferred in the background. */
-  readonly origin: 'feed' | 'retries' | 'deferred';
+  flush(): Promise<void>;
 }
 
 export interface Advance {
-  /** Those of the batch. Empty if changes were filtered out, or postponed as echoes. */
+  /** All changes of the batch. Empty if they were filtered out, or are echoes. */
+  batch: Change[];
+  /** Those of them that are present, written, denied or skipped. After a failure, that is not all. */
   changes: Change[];
-  /** Every change up to here is written, denied or waiting. `undefined` if that has not moved. */
+  skippedIds: ReadonlySet<string>;
+  /** That holds for every change up to here. `undefined` if this has not moved. */
   seq: Seq | undefined;
   /** The batch has emptied the feed. */
   isCaughtUp: boolean;
 }
 
 export type Doubt =
-  /** Unless it is confirmed, the cause may be a stale replica, a cache or a purge. */
-  | { type: 'restored'; isConfirmed: boolean }
+  /** Its checkpoint has gone back. The cause may also be a stale replica or a cache. */
+  | { type: 'restored' }
   /** A write got status 202, so one node of a cluster may hold its only copy. */
   | { type: 'noQuorum' };
 
@@ -107,8 +97,8 @@ export type HookEvent =
   | { type: 'written'; revisions: RevisionRef[] }
   /** The number of changes that are left has changed without a batch. */
   | { type: 'remaining'; changeCount: number }
-  /** Requests are still being retried after several seconds, or a document keeps failing. */
-  | { type: 'requestsFailing' | 'documentFailing'; error: Error | null }
+  /** Requests are still being repeated after several seconds. */
+  | { type: 'requestsFailing'; error: Error | null }
   /** PouchDB's built-in replicator continues, and only `ended` follows. */
   | { type: 'handedOver' }
   /** The replication is about to emit its last event. Only its last attempt gets this. */

@@ -1,4 +1,4 @@
-// Prepares the batches of one attempt in advance. It reads pages of the changes feed, compares them
+// Prepares the batches of one pass in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
@@ -14,12 +14,10 @@ import {
   type FetchResult,
   withWholeDocuments,
 } from '../databases/common/downloader.js';
-import { FailureRun } from '../databases/common/failure-run.js';
 import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
 import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
 import { hasOpenIndex } from '../pouchdb-internals/indexes.js';
 import { isLive } from '../pouchdb-internals/members.js';
-import { toErrorResult } from '../protocol/bulk-docs.js';
 import {
   type ChangesOptions,
   createChangeFilter,
@@ -34,16 +32,16 @@ import {
   awaitLater,
   createDeferred,
   Notifier,
-  sleep,
   throwIfAborted,
   whenSettled,
 } from '../util/async.js';
-import { Batch, type BatchParams } from './batch.js';
+import { chunksOf } from '../util/lists.js';
+import { Batch } from './batch.js';
 import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './batch-limits.js';
 import type { TransferContext } from './context.js';
-import { DeferredTransfer, type DeferredTransferOptions } from './deferred-transfer.js';
 import { type DiffHints, DiffShortcuts } from './diff-shortcuts.js';
 import { PushWindow } from './push-window.js';
+import type { SkippedChanges } from './skipped-changes.js';
 import type { Stages } from './stages.js';
 import { Transfer } from './transfer.js';
 
@@ -53,16 +51,20 @@ const FETCH_BUFFER_SHARE = 3 / 4;
 /** A live feed delivers changes one by one. While this many batches wait, they accumulate. */
 const MAX_QUEUED_LIVE_BATCHES = 2;
 
-/** Long enough for a local feed to deliver a hundred rows, and too short to notice in an edit. */
-const ECHO_DELAY_MS = 10;
-
 /** With this many changes, one more round trip is a small part of the total time. */
 const MIN_LONG_BACKLOG_CHANGES = 2_000;
+
+interface ChangeList {
+  changes: Change[];
+  batchSize: number;
+}
 
 export interface PipelineOptions {
   context: TransferContext;
   stages: Stages;
   since: Seq;
+  /** Takes the place of the feed. The batches are compared one after the other. */
+  list?: ChangeList;
   hints?: DiffHints;
   /** Only compare the changes, without fetching any documents. */
   isDiffOnly?: boolean;
@@ -70,11 +72,12 @@ export interface PipelineOptions {
   selectRow?: (row: FeedRow) => boolean;
   /** Whether `selectRow` needs the document of each row. */
   needsDocs?: boolean;
-  /** End with the feed, even if documents are still waiting. */
-  skipsRetries?: boolean;
-  /** Let other documents pass those with large files. The plain route ignores this. */
-  defersFiles?: boolean;
-  onDocumentFailed?: DeferredTransferOptions['onDocumentFailed'];
+  /** Receives echoes, and with `filesLast` large files. Without it, nothing is skipped. */
+  skipped?: SkippedChanges;
+  /** Leave the link to other transfers while there are any. */
+  isLowPriority?: boolean;
+  /** Batches have PouchDB's size and are not prepared in advance, until {@link Pipeline.speedUp}. */
+  isCareful?: boolean;
   /** Its `login` fails with the feed. */
   feed?: FeedControls;
   checkFeed?: DownloaderOptions['checkFeed'];
@@ -82,20 +85,6 @@ export interface PipelineOptions {
   onPrefetch?: () => void;
   /** Stops all work. The pipeline holds connections and WebAssembly memory until it aborts. */
   signal: AbortSignal;
-}
-
-export interface NextBatchCallbacks {
-  /**
-   * Is called before a live pipeline starts to wait for changes.
-   *
-   * @param error - Set if a document keeps failing, and is waiting for a retry.
-   */
-  onIdle?: (error: unknown) => void;
-  /**
-   * Is called if the changes up to `seq` need no batch, because they were filtered out, or
-   * postponed as echoes.
-   */
-  onSkipped?: (seq: Seq) => Promise<void>;
 }
 
 export class Pipeline {
@@ -107,18 +96,11 @@ export class Pipeline {
   readonly #filter: (row: FeedRow) => boolean;
   readonly #reader: ChangesReader;
   readonly #shortcuts: DiffShortcuts;
-  /** What all batches share. */
-  readonly #batchParts: Pick<
-    BatchParams,
-    'context' | 'stages' | 'transfer' | 'failureRun' | 'signal'
-  >;
   readonly #pushWindow: PushWindow;
   /** The sequence of a local source before its feed was read. */
   #startSeq: number | undefined;
-  /** Starts at the end of the feed, so that files do not compete with a backlog of notes. */
-  #deferredTransfer: DeferredTransfer | undefined;
-  /** Whether the latest batch that was taken had deferred documents. */
-  #wasDeferredLast = false;
+  #isCareful: boolean;
+  readonly #spedUp = createDeferred();
 
   /** The batches that are prepared but not yet taken. */
   readonly #queue: Batch[] = [];
@@ -126,17 +108,13 @@ export class Pipeline {
   readonly #unfinished = new Set<{ ids: Set<string>; finished: Promise<void> }>();
   /** Settles once the latest batch has queued its revisions, so that they are fetched in order. */
   #lastEnqueue: Promise<unknown> = Promise.resolve();
-  /** Every change up to here is finished or skipped. */
-  #processedSeq: Seq;
-  /** The end of the latest page, if that page needed no work and has not been reported yet. */
-  #skippedSeq: Seq | undefined;
+  /** The end of the latest page. */
+  #readSeq: Seq;
   /** Whether the caller is working on a batch of the queue, or waiting for its checkpoint. */
   #isCallerBusy = false;
   /** Whether a live feed has rows that wait for the caller. */
   #hasWaitingEdits = false;
   #changeCount = 0;
-  /** The changes after the latest page that was taken, if the source reports them. */
-  #pendingChanges: number | null = null;
   #failure: { error: unknown } | undefined;
   readonly #produced = new Notifier();
   readonly #consumed = new Notifier();
@@ -147,24 +125,24 @@ export class Pipeline {
     this.#options = options;
     this.#context = context;
     this.#signal = signal;
-    this.#isLive = isLive(context.options);
-    this.#processedSeq = options.since;
+    this.#isLive = isLive(context.options) && !options.list;
+    this.#readSeq = options.since;
+    this.#isCareful = options.isCareful ?? false;
     this.#pushWindow = new PushWindow(context.target);
     this.#transfer = new Transfer(withoutFeedShare(options), stages, {
       isTargetEmpty: () => this.#shortcuts.isTargetEmpty,
       batchSize: context.options.batch_size,
-      defersFiles: options.defersFiles,
+      skipsFiles: this.#skipsFiles,
+      isLowPriority: options.isLowPriority,
       checkFeed: options.checkFeed,
       signal,
     });
-    const failureRun = new FailureRun();
-    this.#batchParts = { context, stages, transfer: this.#transfer, failureRun, signal };
     const filter = createChangeFilter(context.options, (error) =>
       context.log.warn('The filter threw; the change passes', error),
     );
     const { selectRow } = options;
     this.#filter = selectRow ? (row) => selectRow(row) && filter(row) : filter;
-    this.#reader = this.#openFeed();
+    this.#reader = options.list ? readList(options.list, options.since) : this.#openFeed();
     this.#shortcuts = new DiffShortcuts(context, stages.diff, hints);
     this.#readFeed().catch((error: unknown) => this.stopReading(error));
   }
@@ -179,56 +157,39 @@ export class Pipeline {
     return this.#changeCount;
   }
 
+  get #skipsFiles(): boolean {
+    return Boolean(this.#options.skipped && this.#context.pluginOptions.filesLast);
+  }
+
   /**
-   * Returns the next batch. Finish the previous one first. Retries and deferred documents are
-   * returned as further batches.
+   * Returns the next batch. Finish the previous one first. It is empty at the end of the feed, and if
+   * all changes of a page were filtered out or are echoes.
    *
-   * @throws if the feed has failed, a waiting document has no tries left, or the signal aborts.
+   * @param onIdle - Is called before the pipeline starts to wait for changes.
+   * @throws if the feed has failed, or the signal aborts.
    */
-  async nextBatch({ onIdle, onSkipped }: NextBatchCallbacks = {}): Promise<Batch> {
-    const { stages, skipsRetries } = this.#options;
-    const { waiting } = stages;
-    let hasReportedIdle = false;
+  async nextBatch(onIdle?: () => void): Promise<Batch> {
     this.#isCallerBusy = false;
     this.#consumed.notifyAll();
     while (true) {
       throwIfAborted(this.#signal);
-      const [next] = this.#queue;
-      if (!next && this.#skippedSeq !== undefined) {
-        this.#processedSeq = this.#skippedSeq;
-        this.#skippedSeq = undefined;
-        await onSkipped?.(this.#processedSeq);
-        continue;
+      const next = this.#queue.shift();
+      if (next) {
+        this.#isCallerBusy = true;
+        this.#consumed.notifyAll();
+        return next;
       }
-
-      if (next?.page.isEnd) this.#pendingChanges &&= 0;
-      const isAtEnd = next ? next.page.isEnd : onIdle !== undefined;
-      // If files arrive faster than they are written, some are always ready. So the two take turns.
-      const isTurnOfQueue = this.#wasDeferredLast && next && (this.#isLive || !isAtEnd);
-      const deferredBatch = isTurnOfQueue ? undefined : this.#pollDeferred({ isAtEnd });
-      if (deferredBatch) return deferredBatch;
-
-      const mayRetry = this.#mayQueueRetries({ isCaughtUp: onIdle !== undefined });
-      const retryDelayMs = mayRetry ? waiting.due().waitMs : undefined;
-      if (retryDelayMs === 0) {
-        await this.#queueRetries();
-        hasReportedIdle = false;
-        continue;
-      }
-      const mayEnd = this.#isLive || waiting.isEmpty || skipsRetries;
-      if (next && (mayEnd || !next.page.isEnd)) return this.#dequeue(next);
       if (this.#failure) throw this.#failure.error;
-
-      // A document that is only missing will probably appear soon, so that does not count as idle.
-      const isIdle = retryDelayMs === undefined || waiting.firstError !== undefined;
-      const hasWork = this.#hasWaitingEdits || waiting.hasDeferred;
-      if (onIdle && isIdle && !hasWork && !hasReportedIdle) {
-        hasReportedIdle = true;
-        waiting.takeUnreportedError();
-        onIdle(waiting.firstError);
-      }
-      await this.#produced.wait(this.#signal, retryDelayMs);
+      const produced = this.#produced.wait(this.#signal);
+      if (!this.#hasWaitingEdits) onIdle?.();
+      await produced;
     }
+  }
+
+  /** Call this when documents have been written. */
+  speedUp(): void {
+    this.#isCareful = false;
+    this.#spedUp.resolve();
   }
 
   /** Makes {@link nextBatch} throw `error` after the batches that are already prepared. */
@@ -238,10 +199,8 @@ export class Pipeline {
     this.#produced.notifyAll();
   }
 
-  /** Ends all backoffs, and checks the feed for changes at once. */
+  /** Checks the feed for changes at once. */
   pollNow(isNewNetwork: boolean): void {
-    this.#options.stages.waiting.retryNow();
-    this.#produced.notifyAll();
     this.#reader.pollNow(isNewNetwork);
   }
 
@@ -264,6 +223,7 @@ export class Pipeline {
       beforeLivePage: () => this.#letEditsAccumulate(),
       onLateRow: (row) => this.#queueLateRow(row),
       stats: context.stats,
+      failures: context.failures,
       log: context.log,
       signal: this.#signal,
     });
@@ -271,9 +231,8 @@ export class Pipeline {
 
   async #readFeed(): Promise<void> {
     const { source, target } = this.#context;
-    if (source.revisionTrees) this.#startSeq = await source.updateSeq();
-    // Otherwise, the feed has to be requested at once, because it may be the login.
-    if (!this.#options.stages.waiting.isEmpty) await this.#waitForDueRetries();
+    // The rows of a list may be old.
+    if (source.revisionTrees && !this.#options.list) this.#startSeq = await source.updateSeq();
     let isCaughtUp = false;
     let isFirstBatch = true;
     while (true) {
@@ -283,18 +242,16 @@ export class Pipeline {
       const listed = await this.#reader.next();
       this.#hasWaitingEdits = false;
       throwIfAborted(this.#signal);
-      const page = this.#selectRelevant(listed);
-      if (page.changes.length === 0 && !page.isEnd) {
-        this.#skip(page);
-        if (isCaughtUp) await this.#letEchoesAccumulate(listed);
-        continue;
-      }
-
-      this.#skippedSeq = undefined;
-      this.#changeCount += page.changes.length;
+      if (this.#failure) return;
+      const { echoes, ...page } = this.#selectRelevant(listed);
       const earlierBatches = isCaughtUp ? this.#waitForBatchesWith(page.changes) : undefined;
-      this.#queue.push(this.#prepareBatch(page, 'feed'));
+      this.#changeCount += page.changes.length;
+      for (const [index, part] of this.#divide(page).entries())
+        this.#queue.push(this.#prepareBatch(part, index === 0 ? echoes : []));
+      this.#readSeq = page.lastSeq;
       this.#produced.notifyAll();
+      if (page.changes.length === 0 && !page.isEnd) continue;
+
       // Batches of the same document run in sequence. Waiting lets further edits merge into one
       // page.
       if (earlierBatches) await earlierBatches;
@@ -318,9 +275,9 @@ export class Pipeline {
    * compete with the app's first list, and in a push, the next diffs with the first upload.
    */
   #shouldFinishFirst({ changes, pending }: ChangesPage): boolean {
-    const { hints, isDiffOnly } = this.#options;
+    const { hints, isDiffOnly, list } = this.#options;
     const { target } = this.#context;
-    if (isDiffOnly) return false;
+    if (isDiffOnly || list) return false;
     if (target.isRemote) return changes.length === BUILTIN_BATCH_SIZE && !hints?.isTargetEmpty;
     const minBacklog = hasOpenIndex(target.pouch) ? 1 : MIN_LONG_BACKLOG_CHANGES;
     return this.#isListWaiting && (pending ?? 0) >= minBacklog;
@@ -341,20 +298,29 @@ export class Pipeline {
     );
   }
 
-  /** Removes superseded changes, and postpones echoes. */
-  #selectRelevant(page: FeedPage): ChangesPage {
-    const changes = page.changes.map(toChange);
-    if (this.#context.source.isRemote) return { ...page, changes };
-    return { ...page, changes: this.#shortcuts.postponeEchoes(withoutSuperseded(changes)) };
+  /** Removes superseded changes, and takes out the echoes. */
+  #selectRelevant(page: FeedPage): ChangesPage & { echoes: Change[] } {
+    const listed = page.changes.map(toChange);
+    if (this.#context.source.isRemote) return { ...page, changes: listed, echoes: [] };
+    const changes = withoutSuperseded(listed);
+    const echoes = new Set(this.#shortcuts.findEchoes(changes));
+    const others = echoes.size > 0 ? changes.filter((change) => !echoes.has(change)) : changes;
+    return { ...page, changes: others, echoes: Array.from(echoes) };
   }
 
-  #skip({ lastSeq, pending }: ChangesPage): void {
-    if (this.#queue.length === 0 && pending !== null) {
-      this.#pendingChanges = pending;
-      this.#context.hooks.notify({ type: 'remaining', changeCount: pending });
-    }
-    this.#skippedSeq = lastSeq;
-    this.#produced.notifyAll();
+  /** Divides a page into batches of PouchDB's size while the pipeline is careful. */
+  #divide(page: ChangesPage): ChangesPage[] {
+    const { source, options } = this.#context;
+    const size = options.batch_size ?? BUILTIN_BATCH_SIZE;
+    if (!this.#isCareful || page.changes.length <= size) return [page];
+    return chunksOf(page.changes, size).map((changes, index) => {
+      const restCount = page.changes.length - (index + 1) * size;
+      if (restCount <= 0) return { ...page, changes };
+      // A wrapper may have emitted the rows in another order.
+      const lastSeq = source.hasCustomFeed ? undefined : changes[changes.length - 1]?.seq;
+      const pending = page.pending === null ? null : page.pending + restCount;
+      return { changes, lastSeq: lastSeq ?? this.#readSeq, pending, isEnd: false };
+    });
   }
 
   /** As in PouchDB, the edits that are made during a batch and its checkpoint share the next one. */
@@ -364,33 +330,22 @@ export class Pipeline {
       await this.#consumed.wait(this.#signal);
   }
 
-  /** A live feed delivers a pulled backlog row by row, and each page costs a local write. */
-  async #letEchoesAccumulate({ changes: echoes, lastSeq }: FeedPage): Promise<void> {
-    const { source } = this.#context;
-    const hasFewEchoes = echoes.length > 0 && echoes.length < BUILTIN_BATCH_SIZE;
-    if (!hasFewEchoes || source.isRemote) return;
-    const unreadCount = (await source.updateSeq()) - seqNumber(lastSeq);
-    if (unreadCount >= BUILTIN_BATCH_SIZE) await sleep(ECHO_DELAY_MS, this.#signal);
-  }
-
   // Batches
 
   /** Starts the diff of a page, and then the download of its missing revisions. */
-  #prepareBatch(page: ChangesPage, origin: 'feed' | 'retries'): Batch {
-    const { context, signal } = this.#options;
+  #prepareBatch(page: ChangesPage, echoes: Change[] = []): Batch {
+    const { context, stages, skipped, signal } = this.#options;
     const { changes } = page;
     const started = createDeferred();
     const diff = awaitLater(
       this.#waitBeforeDiff(changes, started.promise).then(() =>
-        origin === 'feed'
-          ? this.#diffUnlessFailing(changes)
-          : this.#shortcuts.diff(changes, signal),
+        this.#shortcuts.diff(changes, signal),
       ),
     );
     const fetchJob = this.#lastEnqueue.then(async () => {
       // The request for the next page goes first. It would wait on the uplink behind those for documents.
       if (changes.length > BUILTIN_BATCH_SIZE) await yieldToEventLoop();
-      return this.#enqueueMissing(changes, await diff, origin);
+      return this.#enqueueMissing(changes, await diff);
     });
     this.#lastEnqueue = whenSettled(fetchJob).then(this.#options.onPrefetch);
 
@@ -398,16 +353,20 @@ export class Pipeline {
     const entry = { ids: new Set(changes.map(({ id }) => id)), finished: finished.promise };
     this.#unfinished.add(entry);
     const isPush = context.target.isRemote && !context.source.isRemote;
-    if (isPush) void this.#pushWindow.measure(changes.length, diff, finished.promise);
+    if (isPush) void awaitLater(this.#pushWindow.measure(changes.length, diff, finished.promise));
     const onFinish = () => {
       this.#unfinished.delete(entry);
       finished.resolve();
-      return this.#recordFinished(page);
     };
     return new Batch({
-      ...this.#batchParts,
+      context,
+      stages,
+      transfer: this.#transfer,
+      skipped,
+      isTargetEmpty: () => this.#shortcuts.isTargetEmpty,
+      signal,
       page,
-      origin,
+      echoes,
       diff,
       fetchJob,
       onStart: started.resolve,
@@ -422,32 +381,19 @@ export class Pipeline {
     // Until earlier batches with the same documents are written, their revisions would still be
     // reported as missing, and would be fetched twice.
     const earlierBatches = this.#waitForBatchesWith(changes);
-    return target.needsSequentialRequests
+    if (this.#isCareful && changes.length > 0)
+      return Promise.race([started, this.#spedUp.promise.then(() => earlierBatches)]);
+    return target.needsSequentialRequests || this.#options.list
       ? Promise.all([earlierBatches, this.#lastEnqueue])
       : earlierBatches;
   }
 
-  /** The documents that keep failing are left to their retries, and fail without a request. */
-  async #diffUnlessFailing(changes: Change[]): Promise<DiffResult> {
-    const { waiting } = this.#options.stages;
-    const failing = changes.filter((change) => waiting.lastingErrorOf(change) !== undefined);
-    const failed = failing.map((change) => toErrorResult(change, waiting.lastingErrorOf(change)));
-    const others = changes.filter((change) => !failing.includes(change));
-    const result = await this.#shortcuts.diff(others, this.#signal);
-    return { ...result, failed: [...failed, ...result.failed] };
-  }
-
-  #enqueueMissing(
-    changes: Change[],
-    diff: DiffResult,
-    origin: 'feed' | 'retries',
-  ): FetchJob | undefined {
+  #enqueueMissing(changes: Change[], diff: DiffResult): FetchJob | undefined {
     if (diff.missing.isEmpty || this.#options.isDiffOnly) return undefined;
     return this.#transfer.fetch(changes, diff.missing, {
-      // An earlier attempt may have listed a retry.
-      startSeq: origin === 'feed' ? this.#startSeq : undefined,
+      startSeq: this.#startSeq,
       onReplaced: (seq) => this.#shortcuts.compareUpTo(seq),
-      beforeAttachments: (read) => this.#deferLargeUploads(read, diff),
+      beforeAttachments: (read) => this.#skipLargeUploads(read, diff),
     });
   }
 
@@ -459,31 +405,9 @@ export class Pipeline {
     return Promise.all(batches.map(({ finished }) => finished));
   }
 
-  #dequeue(batch: Batch): Batch {
-    this.#queue.shift();
-    this.#isCallerBusy = true;
-    this.#wasDeferredLast = false;
-    this.#pendingChanges = batch.page.pending ?? this.#pendingChanges;
-    this.#consumed.notifyAll();
-    const { waiting } = this.#options.stages;
-    if (batch.origin === 'feed') waiting.startBatch(batch.page.changes);
-    else waiting.startRetry(batch.page.changes);
-    return batch;
-  }
-
-  async #recordFinished({ changes, lastSeq }: ChangesPage): Promise<void> {
-    const { waiting } = this.#options.stages;
-    waiting.finishBatch();
-    this.#processedSeq = lastSeq;
-    await this.#removeSupersededRetries(changes);
-    this.#consumed.notifyAll();
-  }
-
-  // Deferred documents
-
-  async #deferLargeUploads(read: FetchResult, { missing }: DiffResult): Promise<FetchResult> {
-    const { context, stages, defersFiles, signal } = this.#options;
-    if (!defersFiles) return read;
+  async #skipLargeUploads(read: FetchResult, { missing }: DiffResult): Promise<FetchResult> {
+    const { context, stages, signal } = this.#options;
+    if (!this.#skipsFiles) return read;
     // A wrapper may have renamed documents, which then cannot be read again.
     const listed = read.docs.filter(({ _id }) => missing.hasDocument(_id));
     const large = await stages.writer.findLargeUploads(listed, signal);
@@ -491,113 +415,32 @@ export class Pipeline {
     const undelivered = [...read.undelivered];
     for (const lacking of large) {
       context.hooks.notify({ type: 'filesExpected', lacking });
-      undelivered.push({ reason: 'deferred', ...lacking });
+      undelivered.push({ reason: 'skipped', ...lacking });
     }
     return withWholeDocuments({ docs: read.docs, undelivered });
   }
 
-  /** Keeps the transfer of deferred documents going, and returns a batch if some have arrived. */
-  #pollDeferred({ isAtEnd }: { isAtEnd: boolean }): Batch | undefined {
-    const { context, stages, defersFiles } = this.#options;
-    if (isAtEnd && defersFiles) {
-      context.hooks.notify({ type: 'remaining', changeCount: this.#pendingChanges ?? 0 });
-      this.#deferredTransfer ??= new DeferredTransfer({
-        ...this.#options,
-        onReady: () => this.#produced.notifyAll(),
-        onError: (error) => this.stopReading(error),
-      });
-    }
-    const group = this.#deferredTransfer?.poll();
-    if (!group) return undefined;
-
-    this.#wasDeferredLast = true;
-    const { changes } = group;
-    const page = {
-      changes,
-      lastSeq: this.#processedSeq,
-      pending: this.#pendingChanges,
-      isEnd: false,
-    };
-    stages.waiting.startRetry(changes);
-    return new Batch({
-      ...this.#batchParts,
-      page,
-      diff: Promise.resolve(group.diff),
-      fetchJob: Promise.resolve(group.fetchJob),
-      origin: 'deferred',
-      upload: group.upload,
-      onFinish: () => {
-        group.finish();
-        return this.#recordFinished(page);
-      },
-    });
-  }
-
-  // Retries
-
   /** Queues a row that a wrapper of the feed has passed on after its page. */
   #queueLateRow(row: RawFeedRow): void {
-    const change = Object.assign(row, { seq: row.seq ?? this.#processedSeq });
+    const lastSeq = this.#readSeq;
+    const change = Object.assign(row, { seq: row.seq ?? lastSeq });
     if (this.#signal.aborted || !this.#filter(change)) return;
-    this.#options.stages.waiting.addLate(toChange(change));
+    const page = { changes: [toChange(change)], lastSeq, pending: null, isEnd: false };
+    const isBeforeEnd = this.#queue[this.#queue.length - 1]?.page.isEnd;
+    this.#queue.splice(this.#queue.length - (isBeforeEnd ? 1 : 0), 0, this.#prepareBatch(page));
     this.#produced.notifyAll();
   }
+}
 
-  /** A one-shot replication retries before its end page, and a live one however busy it is. */
-  #mayQueueRetries({ isCaughtUp }: { isCaughtUp: boolean }): boolean {
-    const { stages, skipsRetries } = this.#options;
-    const { waiting } = stages;
-    if (waiting.isEmpty || skipsRetries) return false;
-    // Those rows may change a waiting document, or precede a held deletion.
-    if (this.#hasWaitingEdits) return false;
-    if (this.#queue.some(({ origin }) => origin === 'retries')) return false;
-    if (!this.#isLive) return this.#queue[0]?.page.isEnd ?? false;
-    return !this.#failure && (isCaughtUp || waiting.hasDueRetries);
-  }
-
-  /** Queues the documents that are due as one batch. */
-  async #queueRetries(): Promise<void> {
-    const { waiting } = this.#options.stages;
-    // The target may have received a descendant in another way.
-    await this.#removeSupersededRetries(waiting.due().changes);
-    if (this.#signal.aborted) return;
-    const changes = waiting.isEmpty ? [] : waiting.takeDue();
-    if (changes.length > 0) {
-      this.#queueRetryBatch(changes);
-    } else if (this.#queue.length === 0) {
-      // Nothing may be waiting any more, in which case the checkpoint can advance.
-      this.#skippedSeq ??= this.#processedSeq;
-      this.#consumed.notifyAll();
-    }
-  }
-
-  #queueRetryBatch(changes: Change[]): void {
-    // Documents are delivered in the order of queueing, so the prepared batches go first.
-    const index = this.#isLive ? this.#queue.length : 0;
-    const lastSeq = this.#queue[index - 1]?.page.lastSeq ?? this.#processedSeq;
-    const page = { changes, lastSeq, pending: null, isEnd: false };
-    this.#queue.splice(index, 0, this.#prepareBatch(page, 'retries'));
-  }
-
-  /**
-   * Lets a live replication retry what an earlier attempt has left. If that succeeds, the server has
-   * recovered, so later documents must not pass it.
-   */
-  async #waitForDueRetries(): Promise<void> {
-    const { waiting } = this.#options.stages;
-    const isRetrying = () => waiting.hasDueRetries || this.#unfinished.size > 0;
-    while (this.#isLive && isRetrying() && !this.#signal.aborted)
-      await this.#consumed.wait(this.#signal);
-  }
-
-  /** A pulled revision needs no retry once the target has a descendant. */
-  async #removeSupersededRetries(changes: Change[]): Promise<void> {
-    const { waiting } = this.#options.stages;
-    const { source, target } = this.#context;
-    const { revisionTrees } = target;
-    if (waiting.isEmpty || !source.isRemote || !revisionTrees) return;
-    await waiting.removeSuperseded(changes, (revision) => revisionTrees.hasDescendant(revision));
-  }
+function readList({ changes, batchSize }: ChangeList, lastSeq: Seq): ChangesReader {
+  const rows = changes.map(({ row }) => row);
+  return {
+    next() {
+      const page = rows.splice(0, batchSize);
+      return Promise.resolve({ changes: page, lastSeq, pending: null, isEnd: page.length === 0 });
+    },
+    pollNow() {},
+  };
 }
 
 function changesOptionsOf({ context, needsDocs }: PipelineOptions): ChangesOptions {

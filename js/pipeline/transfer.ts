@@ -1,6 +1,5 @@
-// The transfer step: it fetches the revisions that a diff has found missing, and writes them. The
-// batches of a replication and of `verify()`, deferred files, and documents that go ahead of the
-// feed all take it. `getDocs()` takes its first half.
+// The transfer step of a batch: it fetches the revisions that a diff has found missing, and writes
+// them. `getDocs()` takes its first half.
 import type {
   Downloader,
   DownloaderOptions,
@@ -11,17 +10,14 @@ import type {
   RefreshOptions,
 } from '../databases/common/downloader.js';
 import type { SendUpload, WriteRequest, WriteResult } from '../databases/common/write.js';
+import type { WriteGroups } from '../databases/common/write-groups.js';
 import { isRemote } from '../databases/remote-database.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
-import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { Change, Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
-import { createChildController, throwIfAborted } from '../util/async.js';
+import { throwIfAborted } from '../util/async.js';
 import type { TransferContext } from './context.js';
 import type { Stages } from './stages.js';
 import type { WriteCallbacks } from './writer.js';
-
-/** More documents ahead of the feed take so long that a list should show some of them earlier. */
-const MAX_UNPAUSED_CHANGES = 300;
 
 /** These only apply to a local source. */
 export interface FetchOptions extends Pick<RefreshOptions, 'startSeq' | 'onReplaced'> {
@@ -29,16 +25,15 @@ export interface FetchOptions extends Pick<RefreshOptions, 'startSeq' | 'onRepla
   beforeAttachments?: Refresh;
 }
 
-export type TransferWriteOptions = Partial<
-  Pick<WriteRequest, 'deletionIds' | 'isLowPriority' | 'skipsIndexPause'>
-> &
-  Pick<WriteCallbacks, 'onConfirmed' | 'onFailed'>;
+export type TransferWriteOptions = Pick<WriteRequest, 'skipsIndexPause'> &
+  Pick<WriteCallbacks, 'onConfirmed'>;
 
 /** Holds connections and WebAssembly memory until its signal aborts. */
 export class Transfer {
   readonly #context: TransferContext;
   readonly #stages: Stages;
   readonly #downloader: Downloader;
+  readonly #isLowPriority: boolean | undefined;
   readonly #signal: AbortSignal;
 
   constructor(context: TransferContext, stages: Stages, options: DownloaderOptions) {
@@ -46,6 +41,7 @@ export class Transfer {
     this.#context = context;
     this.#stages = stages;
     this.#downloader = context.source.createDownloader({ ...context, onDownload }, options);
+    this.#isLowPriority = options.isLowPriority;
     this.#signal = options.signal;
   }
 
@@ -74,21 +70,27 @@ export class Transfer {
    *
    * @throws if the signal aborts, or a hook fails, before that.
    */
-  async write(docs: Doc[], options: TransferWriteOptions = {}): Promise<WriteResult> {
+  async write(
+    docs: Doc[],
+    groups: WriteGroups,
+    options: TransferWriteOptions,
+  ): Promise<WriteResult> {
     const { hooks } = this.#context;
-    const { onConfirmed, onFailed, ...settings } = options;
+    const { onConfirmed, skipsIndexPause } = options;
     await hooks.run((each) => each.beforeWrite?.(docs));
     throwIfAborted(this.#signal);
     const request = {
       signal: this.#signal,
-      ...settings,
+      isLowPriority: this.#isLowPriority,
+      skipsIndexPause,
       docs,
+      groups,
       restoreAttachments: (rejected: Doc[]) => this.#downloader.restoreAttachments(rejected),
       wrapUpload: (send: SendUpload) => hooks.wrapUpload(send),
     };
     const onWritten = (revisions: RevisionRef[]) => hooks.notify({ type: 'written', revisions });
     const checkQuorum = prepareQuorumCheck(this.#context);
-    const result = await this.#stages.writer.write(request, { onWritten, onConfirmed, onFailed });
+    const result = await this.#stages.writer.write(request, { onWritten, onConfirmed });
     try {
       await checkQuorum();
       return result;
@@ -119,39 +121,4 @@ export function prepareQuorumCheck({ target, hooks }: TransferContext): () => Pr
     if (countMisses() > missesBefore)
       await hooks.run((each) => each.onDoubt?.({ type: 'noQuorum' }));
   };
-}
-
-/**
- * Transfers changes outside of any batch. They do not advance the checkpoint, so whatever fails here
- * arrives with the others.
- *
- * @returns The revisions that the target is sure to have.
- */
-export async function transferAhead(
-  context: TransferContext,
-  stages: Stages,
-  changes: Change[],
-  parentSignal: AbortSignal,
-): Promise<RevisionRef[]> {
-  const controller = createChildController(parentSignal);
-  const { signal } = controller;
-  try {
-    const diff = await stages.diff(changes, signal);
-    await context.hooks.run((each) => each.afterDiff?.(changes, diff));
-    const stored = leavesOfAll(changes).filter((leaf) => !diff.missing.has(leaf));
-    const defersFiles = context.pluginOptions.filesLast;
-    const transfer = new Transfer(context, stages, { defersFiles, signal });
-    const job = transfer.fetch(changes, diff.missing);
-    const skipsIndexPause = changes.length <= MAX_UNPAUSED_CHANGES;
-    await forEachPart(job, { waitsForAll: false }, async ({ docs }) => {
-      if (docs.length === 0) return;
-      const result = await transfer.write(docs, { skipsIndexPause });
-      // With `new_edits: false`, `bulkDocs` reports only failures.
-      if (result.results.length === 0) stored.push(...result.docs.map(revisionOf));
-    });
-    if (stored.length > 0) context.target.restartIndexPause?.(parentSignal);
-    return stored;
-  } finally {
-    controller.abort();
-  }
 }

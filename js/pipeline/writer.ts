@@ -11,7 +11,6 @@ import { isWrapped } from '../pouchdb-internals/wrappers.js';
 import { RevisionSet } from '../protocol/revision-set.js';
 import { revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc, LackingFiles, RevisionRef } from '../protocol/types.js';
-import { whenSettled } from '../util/async.js';
 import { isPlainObject } from '../util/clone.js';
 import type { TransferContext } from './context.js';
 
@@ -21,8 +20,6 @@ export interface WriteCallbacks {
   onWritten?: (revisions: RevisionRef[]) => void;
   /** Receives the documents of such a response, but only while others are still to be sent. */
   onConfirmed?: (docs: Doc[]) => void;
-  /** Receives the first document that has used up its tries, on the same condition. */
-  onFailed?: (failure: BulkDocsResult) => void;
 }
 
 /** A call of `bulkDocs` that has passed the wrappers. */
@@ -36,7 +33,6 @@ interface Call {
 export class DocumentWriter {
   readonly #context: TransferContext;
   readonly #writeUnwrapped: WriteFunction;
-  #lowPriorityWrite: Promise<void> | undefined;
 
   constructor(context: TransferContext) {
     this.#context = context;
@@ -50,17 +46,11 @@ export class DocumentWriter {
    * The documents are divided into requests below the wrappers of `bulkDocs`. Otherwise, a wrapper
    * would transform or encrypt a document again each time that it is retried.
    */
-  write(request: WriteRequest, callbacks: WriteCallbacks): Promise<WriteResult> {
-    const writing = this.#write(request, callbacks);
-    if (request.isLowPriority) this.#lowPriorityWrite = whenSettled(writing);
-    return writing;
-  }
-
-  async #write(
+  async write(
     request: WriteRequest,
-    { onWritten, onConfirmed, onFailed }: WriteCallbacks,
+    { onWritten, onConfirmed }: WriteCallbacks,
   ): Promise<WriteResult> {
-    const { docs, deletionIds } = request;
+    const { docs, groups } = request;
     const { target, options, stats } = this.#context;
     const readAncestor = (revision: RevisionRef) => this.#readAncestor(revision);
     // A wrapper may divide the documents into several calls, and a replacement makes none.
@@ -71,7 +61,7 @@ export class DocumentWriter {
         onWritten?.(writtenDocs.map(revisionOf));
         if (!tally.isComplete) onConfirmed?.(originalsOf(writtenDocs, docs));
       };
-      const tally = new WriteTally(sentDocs, { deletionIds, onResponse, onFirstFailure: onFailed });
+      const tally = new WriteTally(sentDocs, groups, onResponse);
       const fatalError = await this.#writeUnwrapped(tally, { ...request, readAncestor }).catch(
         (error: unknown) => error || new Error('The write failed without a reason'),
       );
@@ -87,16 +77,10 @@ export class DocumentWriter {
         docs: calls.length > 0 ? resolvedDocs(docs, calls, results) : docs,
         results,
         fatalError: calls.find(({ fatalError }) => fatalError)?.fatalError,
-        samples: calls.flatMap(({ tally }) => tally.samples),
       };
     } catch (error) {
       return failedWrite(error);
     }
-  }
-
-  /** An upload in flight outlasts its attempt, and the next attempt should not send it again. */
-  async waitForLowPriorityWrite(): Promise<void> {
-    await this.#lowPriorityWrite;
   }
 
   /**
@@ -120,7 +104,7 @@ export class DocumentWriter {
 
 /** The result of a write of which no part is confirmed. */
 export function failedWrite(fatalError: unknown): WriteResult {
-  return { docs: [], results: [], fatalError, samples: [] };
+  return { docs: [], results: [], fatalError };
 }
 
 /** An instance of a class would lose its `toJSON`, which may leave out private fields. */

@@ -5,6 +5,9 @@ import { getNodeModule } from './environment.js';
 /** Up to this size, decompressing synchronously is faster than using Node's thread pool. */
 const MAX_SYNC_BYTES = 256 * 1024;
 
+/** zlib rejects a limit above the largest `Buffer`, which has this size before Node 22. */
+const MAX_BUFFER_BYTES = 2 ** 32;
+
 /**
  * Compresses the UTF-8 encoding of a text, which is given in parts that split no character.
  *
@@ -32,10 +35,10 @@ export function canGunzip(): boolean {
   return getNodeModule('zlib') !== undefined || typeof DecompressionStream === 'function';
 }
 
-/** @throws if the data is not valid gzip, or {@link canGunzip} is false. */
-export async function gunzip(data: Bytes): Promise<Bytes> {
+/** @throws if the data is not gzip, yields more than `maxBytes`, or {@link canGunzip} is false. */
+export async function gunzip(data: Bytes, maxBytes = Infinity): Promise<Bytes> {
   // In Node, setting up a stream takes ten times as long as decompressing a typical attachment.
-  const result = await gunzipWithZlib(data);
+  const result = await gunzipWithZlib(data, maxBytes);
   if (isBytes(result)) return result;
   const input = new ReadableStream<BufferSource>({
     start(controller) {
@@ -43,15 +46,24 @@ export async function gunzip(data: Bytes): Promise<Bytes> {
       controller.close();
     },
   });
-  const output = input.pipeThrough(new DecompressionStream('gzip'));
+  let byteCount = 0;
+  const limit = new TransformStream<Bytes, Bytes>({
+    transform(chunk, controller) {
+      byteCount += chunk.length;
+      if (byteCount > maxBytes) throw new RangeError('The decompressed data is too large');
+      controller.enqueue(chunk);
+    },
+  });
+  const output = input.pipeThrough(new DecompressionStream('gzip')).pipeThrough(limit);
   return new Uint8Array(await new Response(output).arrayBuffer());
 }
 
 /** Returns `undefined` if zlib is not available. */
-async function gunzipWithZlib(data: Uint8Array): Promise<unknown> {
+async function gunzipWithZlib(data: Uint8Array, maxBytes: number): Promise<unknown> {
+  const options = { maxOutputLength: Math.min(maxBytes, MAX_BUFFER_BYTES) };
   const zlib = getNodeModule('zlib');
-  if (!zlib || data.byteLength < MAX_SYNC_BYTES) return zlib?.gunzipSync(data);
+  if (!zlib || data.byteLength < MAX_SYNC_BYTES) return zlib?.gunzipSync(data, options);
   return new Promise((resolve, reject) => {
-    zlib.gunzip(data, (error, result) => (error ? reject(error) : resolve(result)));
+    zlib.gunzip(data, options, (error, result) => (error ? reject(error) : resolve(result)));
   });
 }

@@ -12,6 +12,9 @@ import type { ReplicateOptions, SyncOptions } from './members.js';
 /** Limit on `batch_size` and `batches_limit`. It keeps counts well within the engine's 32 bits. */
 const MAX_COUNT = 1_000_000;
 
+/** CouchDB's interval for `heartbeat=true`: the default of its setting `changes_timeout`. */
+const COUCHDB_HEARTBEAT_MS = 60_000;
+
 export interface NormalizedOptions {
   /** The plugin's options, or `undefined` if the app has asked for the built-in replicator. */
   plugin: Options | undefined;
@@ -100,7 +103,7 @@ function toDirectionOptions(options: ReplicateOptions): ReplicateOptions {
     filter: options.filter || undefined,
     view: options.view || undefined,
     query_params: options.query_params || undefined,
-    heartbeat: toMilliseconds(options.heartbeat),
+    heartbeat: toHeartbeat(options.heartbeat),
     timeout: toMilliseconds(options.timeout),
   };
 }
@@ -109,6 +112,14 @@ function toDirectionOptions(options: ReplicateOptions): ReplicateOptions {
 function toCount(value: number | undefined): number | undefined {
   const count = Number(value);
   return count > 0 ? Math.min(Math.ceil(count), MAX_COUNT) : undefined;
+}
+
+/**
+ * PouchDB passes `true` on, which leaves the interval to the server. The timeout of a long poll has
+ * to know it, so the number is sent instead. A server with a shorter interval still uses its own.
+ */
+function toHeartbeat(value: number | false | undefined): number | false | undefined {
+  return String(value) === 'true' ? COUCHDB_HEARTBEAT_MS : toMilliseconds(value);
 }
 
 /** PouchDB puts the value into a URL, so the text of a number works too. */

@@ -13,11 +13,6 @@ const REV_PADDING = '000000000';
 
 export interface CheckpointPosition {
   last_seq?: Seq;
-  /**
-   * The plugin's addition. It counts up while documents are written but `last_seq` cannot advance,
-   * so that a restore of the database can still be detected.
-   */
-  writes_ahead?: number;
 }
 
 /** The position that one session has reached. A session is one attempt of a replication. */
@@ -38,11 +33,7 @@ export function entriesOf(doc: CheckpointDoc | undefined): CheckpointEntry[] {
   if (!doc?.session_id) return [];
   const { session_id, last_seq } = doc;
   const history = sessionHistoryOf(doc);
-  const newest = {
-    ...history.find((entry) => entry.session_id === session_id),
-    session_id,
-    last_seq,
-  };
+  const newest = { session_id, last_seq };
   return [newest, ...history.filter((entry) => entry.session_id !== session_id)];
 }
 
@@ -55,7 +46,6 @@ export function findSession(
 
 /** Compares two positions. Different sequences are compared by their numeric prefix. */
 export function isEarlier(a: CheckpointPosition, b: CheckpointPosition): boolean {
-  if (a.last_seq === b.last_seq) return (a.writes_ahead ?? 0) < (b.writes_ahead ?? 0);
   return seqNumber(a.last_seq) < seqNumber(b.last_seq);
 }
 

@@ -8,7 +8,7 @@ import type { BulkDocsResult, DocLeaves, RevisionRef, RevsDiff, RevsDiffRequest 
 export interface DiffResult {
   /** In the order in which to write them. */
   missing: RevisionSet;
-  /** The documents that could not be compared. */
+  /** A document that could not be compared, and all later ones. The first entry has the error. */
   failed: BulkDocsResult[];
   /** The target was not asked, because the changes look like new local edits. */
   isAssumed?: boolean;

@@ -1,4 +1,4 @@
-// One pass of a replication over its changes feed, from a checkpoint until it ends.
+// One run of a replication over its changes feed, from a checkpoint until it ends.
 //
 // Ending an attempt aborts its signal, and nothing that it does afterwards has any effect. That
 // cannot lose a document: whatever it has read but not written is read again from the checkpoint. A
@@ -14,6 +14,8 @@ export type AttemptEnd =
   | { type: 'complete' | 'cancelled' }
   | { type: 'restart'; cause: RestartRequiredError }
   | { type: 'failed'; error: unknown }
+  /** A second pass has failed, and its backoff has ended. */
+  | { type: 'retry' }
   /** The built-in replicator continues. See builtin-fallback.ts. */
   | { type: 'eventsWithheld' };
 
@@ -31,7 +33,7 @@ export class Attempt {
   readonly #controller = createAbortController();
   readonly #ended = createDeferred<AttemptEnd>();
   #step: Step = 'starting';
-  #isProtected = false;
+  #protectedCount = 0;
   #postponedEnd: AttemptEnd | undefined;
 
   constructor(options: AttemptOptions) {
@@ -54,9 +56,9 @@ export class Attempt {
     return this.#step;
   }
 
-  /** How the attempt will end when {@link withoutInterruption} returns, if it will. */
-  get postponedEnd(): AttemptEnd | undefined {
-    return this.#postponedEnd;
+  /** Whether the attempt will end when {@link withoutInterruption} returns. */
+  get isEnding(): boolean {
+    return this.#postponedEnd !== undefined;
   }
 
   /** @throws if the attempt has ended. */
@@ -68,19 +70,22 @@ export class Attempt {
 
   /** Runs a task during which only a cancellation ends the attempt. Any other end follows it. */
   async withoutInterruption(task: () => Promise<void>): Promise<void> {
-    this.#isProtected = true;
+    // The tasks of two passes could otherwise keep overlapping.
+    if (this.isEnding) await this.ended;
+    throwIfAborted(this.signal);
+    this.#protectedCount += 1;
     try {
       await task();
     } finally {
-      this.#isProtected = false;
+      this.#protectedCount -= 1;
       if (this.#postponedEnd) this.end(this.#postponedEnd);
     }
   }
 
   /** Does nothing if the attempt has ended. */
   end(end: AttemptEnd): void {
-    if (this.#isProtected && end.type !== 'cancelled') {
-      this.#postponedEnd = end;
+    if (this.#protectedCount > 0 && end.type !== 'cancelled') {
+      if (this.#postponedEnd?.type !== 'failed') this.#postponedEnd = end;
       return;
     }
     this.#ended.resolve(end);

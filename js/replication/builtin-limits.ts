@@ -3,7 +3,6 @@
 // limit has caused it.
 import { isPlainRemote } from '../databases/open.js';
 import { isFetchFailure, isThrottled } from '../http/error-classes.js';
-import type { FailureClock, Work } from '../http/failure-clock.js';
 import type { TransferContext } from '../pipeline/context.js';
 
 /** How far an attempt had got when it failed. */
@@ -17,13 +16,10 @@ export interface AttemptProgress {
 /** Lives as long as the replication. It has no effect without a server on the plain route. */
 export class BuiltinLimits {
   readonly #getContext: () => TransferContext;
-  /** The attempt that falls back is a retry, which the failure clock times. */
-  readonly #work: Work;
   #isActive = false;
 
   constructor(getContext: () => TransferContext) {
     this.#getContext = getContext;
-    this.#work = { kind: getContext().target.isRemote ? 'upload' : 'download' };
   }
 
   get isActive(): boolean {
@@ -40,7 +36,8 @@ export class BuiltinLimits {
     if (mayBeThrottled) for (const remote of this.#remotes) remote.slowDown();
     this.#getContext().log.warn('Falling back to small, sequential requests', error);
     this.#isActive = true;
-    for (const clock of this.#clocks) clock.recordFailure(this.#work, error);
+    const { target, failures } = this.#getContext();
+    failures?.record(target.isRemote ? 'upload' : 'download', error);
     return true;
   }
 
@@ -49,25 +46,14 @@ export class BuiltinLimits {
     for (const remote of this.#remotes) await remote.waitUntilIdle(signal);
   }
 
-  recordBatchStart(): void {
-    for (const clock of this.#clocks) clock.recordTry(this.#work);
-  }
-
-  recordBatchEnd(): void {
-    for (const clock of this.#clocks) clock.recordSuccess(this.#work.kind);
-  }
-
-  /** Call this if an attempt ends without a restart. */
-  stopClock(): void {
-    for (const clock of this.#clocks) clock.end(this.#work);
+  /** Call this after each batch. It ends the failure that has caused the fallback. */
+  recordBatch(): void {
+    const { target, failures } = this.#getContext();
+    if (this.#isActive) failures?.recordSuccess(target.isRemote ? 'upload' : 'download');
   }
 
   get #remotes() {
     const { source, target } = this.#getContext();
     return [source, target].filter(isPlainRemote);
-  }
-
-  get #clocks(): FailureClock[] {
-    return this.#remotes.map(({ liveness }) => liveness.clock);
   }
 }

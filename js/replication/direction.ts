@@ -2,6 +2,7 @@
 import { isPlainRemote } from '../databases/open.js';
 import type { Source } from '../databases/source.js';
 import type { Target } from '../databases/target.js';
+import type { RequestFailures } from '../http/request-failures.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { HookList, type Outcome } from '../pipeline/hooks.js';
 import { createStages, type Stages } from '../pipeline/stages.js';
@@ -15,13 +16,12 @@ import type { Seq } from '../protocol/types.js';
 import { ActiveTask } from './active-task.js';
 import type { Attempt } from './attempt.js';
 import { BuiltinLimits } from './builtin-limits.js';
-import type { Checkpointer } from './checkpoints/checkpointer.js';
-import { FeedGuard } from './checkpoints/feed-guard.js';
 import { OwnCheckpoint } from './checkpoints/own-checkpoint.js';
+import { RestoreDetector } from './checkpoints/restore-detector.js';
 import type { Replication } from './emitters.js';
 import type { AttemptView, Call, CallDirection, Extension } from './extension.js';
 import type { FeedDeferral } from './feed-deferral.js';
-import type { KnownRevisions } from './known-revisions/known-revisions.js';
+import type { PulledRevisions } from './pulled-revisions.js';
 import type { PushPosition } from './push-position.js';
 import type { ServerPair } from './server-pair.js';
 
@@ -39,15 +39,13 @@ export interface Group {
   restartOtherDirection: () => void;
   /** Calls the built-in `PouchDB.replicate` with the databases of this direction. */
   startBuiltinReplicator(options: ReplicateOptions): BuiltinReplication;
-  /** Runs the push again if it has completed before a restore. A rejection fails the attempt. */
-  repeatLostPush(hooks: HookList, signal: AbortSignal): Promise<void>;
   /** Is called when this direction no longer needs the databases. It may be called repeatedly. */
   onStopped(): void;
   /**
    * Is called before the last event. Returns a promise if that event has to wait, which never
    * rejects.
    */
-  beforeEnd(outcome: Outcome): Promise<void> | undefined;
+  beforeEnd(): Promise<void> | undefined;
 }
 
 export interface DirectionOptions {
@@ -58,7 +56,7 @@ export interface DirectionOptions {
   extensions: Extension[];
   /** `undefined` unless exactly one of the databases is remote. */
   pair: ServerPair | undefined;
-  known: KnownRevisions;
+  pulled: PulledRevisions | undefined;
   /** Only for a `sync` between a local and a remote database. */
   feedDeferral: FeedDeferral | undefined;
   pushPosition: PushPosition | undefined;
@@ -68,7 +66,9 @@ export interface DirectionOptions {
 export class Direction {
   readonly replication: Replication;
   readonly pair: ServerPair | undefined;
-  readonly known: KnownRevisions;
+  readonly pulled: PulledRevisions | undefined;
+  readonly failures: RequestFailures;
+  readonly restoreDetector = new RestoreDetector();
   readonly feedDeferral: FeedDeferral | undefined;
   readonly pushPosition: PushPosition | undefined;
   readonly group: Group;
@@ -76,25 +76,30 @@ export class Direction {
   readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
   readonly builtinLimits: BuiltinLimits;
+  /** A batch has failed, and none has been written since. See `PipelineOptions.isCareful`. */
+  isCareful = false;
+  /** See `FeedControls.sizerKey`. After a backoff, the size of the pages starts anew. */
+  sizerKey = {};
   readonly #options: DirectionOptions;
   #context: TransferContext;
   #stages: Stages;
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
-  #latestFeedGuard: FeedGuard | undefined;
 
-  constructor(parts: DirectionOptions) {
+  constructor(parts: DirectionOptions, failures: RequestFailures) {
     const { source, options } = parts.context;
-    this.#options = parts;
+    const context = { ...parts.context, failures };
+    this.#options = { ...parts, context };
+    this.failures = failures;
     this.replication = parts.direction.replication;
     this.pair = parts.pair;
-    this.known = parts.known;
+    this.pulled = parts.pulled;
     this.feedDeferral = parts.feedDeferral;
     this.pushPosition = parts.pushPosition;
     this.group = parts.group;
-    this.#context = parts.context;
-    this.#stages = createStagesFor(parts.context);
+    this.#context = context;
+    this.#stages = createStagesFor(context);
     this.ownCheckpoint = options.filter ? new OwnCheckpoint() : undefined;
     this.activeTask = new ActiveTask(source, isLive(options));
     this.builtinLimits = new BuiltinLimits(() => this.#context);
@@ -122,7 +127,7 @@ export class Direction {
 
   /** Chooses the databases of a new attempt, and attaches the extensions to it. */
   prepare(attempt: Attempt): void {
-    const { call, direction, extensions, pair, known } = this.#options;
+    const { call, direction, extensions, pair, pulled } = this.#options;
     const [source, target] = this.group.chooseDatabases();
     const hasChanged = source !== this.#context.source || target !== this.#context.target;
     const hasBuiltinLimits = this.builtinLimits.isActive;
@@ -135,51 +140,55 @@ export class Direction {
       direction,
       context,
       pair,
-      waiting: this.#stages.waiting,
       isRetry: attempt.isRetry,
       signal: attempt.signal,
       restart: (reason) => attempt.restart('requested', reason),
-      reportRestore: () => known.recordLoss(),
       startPushNow: () => this.feedDeferral?.end(),
     };
     const attached = extensions.flatMap((extension) => extension.attach(view) ?? []);
-    this.#context = { ...context, hooks: new HookList([known.attach(context), ...attached]) };
+    this.#context = {
+      ...context,
+      hooks: new HookList([pulled?.attach(context) ?? {}, ...attached]),
+    };
   }
 
   /** Emits the last event: at once as in PouchDB, unless local writes are pending. */
   end(outcome: Outcome): void {
     const emit = () => this.replication.end(outcome.event, outcome.value);
     this.#context.hooks.notify({ type: 'ended', outcome });
-    const writing = this.group.beforeEnd(outcome);
+    const writing = this.group.beforeEnd();
     if (writing) void writing.then(emit);
     else emit();
   }
 
-  /** @param signal - Aborts when the new attempt ends. */
-  createFeedGuard(signal: AbortSignal): FeedGuard {
-    const { source } = this.context;
-    const previous = this.#latestFeedGuard;
-    this.#latestFeedGuard = new FeedGuard({ source, previous, signal });
-    return this.#latestFeedGuard;
+  /** Returns the app's `since` as a sequence, until {@link markSinceSaved} is called. */
+  async resolveSince({ isRetry }: Attempt): Promise<Seq | undefined> {
+    const { source, options } = this.context;
+    if (this.#unsavedSince === undefined || !isRelativeSeq(options.since))
+      return this.#unsavedSince;
+    if (isRetry) source.forgetInfo?.();
+    const { update_seq: currentSeq } = await source.info();
+    if (currentSeq === undefined) throw new Error('The source does not report its update_seq');
+    // A restart must not resolve `now` to a later sequence. After a restore, it is an earlier one.
+    const hasGoneBack = seqNumber(currentSeq) < seqNumber(this.#unsavedSince);
+    if (isRelativeSeq(this.#unsavedSince) || hasGoneBack) this.#unsavedSince = currentSeq;
+    return this.#unsavedSince;
   }
 
-  /**
-   * Stores the app's `since` as the checkpoint, as PouchDB does. Later attempts resume from there.
-   */
-  async saveSince(checkpointer: Checkpointer, feedGuard: FeedGuard): Promise<void> {
-    if (this.#unsavedSince === undefined) return;
-    const { source, options } = this.context;
-    if (isRelativeSeq(options.since)) {
-      if (feedGuard.needsEarlyCheckpoint) source.forgetInfo?.();
-      const { update_seq: currentSeq } = await source.info();
-      if (currentSeq === undefined) throw new Error('The source does not report its update_seq');
-      feedGuard.recordPosition(currentSeq);
-      // A restart must not resolve `now` to a later sequence. After a restore, it is an earlier one.
-      const hasGoneBack = seqNumber(currentSeq) < seqNumber(this.#unsavedSince);
-      if (isRelativeSeq(this.#unsavedSince) || hasGoneBack) this.#unsavedSince = currentSeq;
-    }
-    await checkpointer.overwrite(this.#unsavedSince);
+  /** Call this when `since` is stored as the checkpoint. Later attempts resume from there. */
+  markSinceSaved(): void {
     this.#unsavedSince = undefined;
+  }
+
+  /** Reacts to a checkpoint of the server that has gone back. */
+  async handleRestore(
+    hooks: HookList,
+    { restartsOther }: { restartsOther: boolean },
+  ): Promise<void> {
+    if (!this.pair) return;
+    this.pulled?.clear();
+    if (restartsOther) this.group.restartOtherDirection();
+    await hooks.run((each) => each.onDoubt?.({ type: 'restored' }));
   }
 
   /**

@@ -196,7 +196,8 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
      */
     #forwardEvents(direction: DirectionName, otherDirection: DirectionName): void {
       const replication = this[direction];
-      forwardWrites(replication, this, direction);
+      replication.on('change', (change: unknown) => this.emit('change', { direction, change }));
+      replication.on('denied', (doc: unknown) => this.emit('denied', { direction, doc }));
       replication.on('active', () => {
         this.#activities[direction] = { type: 'active' };
         this.#emitActive(direction);
@@ -241,16 +242,6 @@ export function defineEmitterClasses(Emitter: EventEmitterClass): EmitterClasses
 }
 
 type Directions = Pick<Sync, DirectionName>;
-
-/** Makes `sync` emit the `change` and `denied` events of `replication`, in PouchDB's shape. */
-export function forwardWrites(
-  replication: Replication,
-  sync: Sync,
-  direction: DirectionName,
-): void {
-  replication.on('change', (change: unknown) => sync.emit('change', { direction, change }));
-  replication.on('denied', (doc: unknown) => sync.emit('denied', { direction, doc }));
-}
 
 /** Returns the `result` of an error as that of a cancelled replication. */
 function toCancelledResult(error: unknown): object {

@@ -2,9 +2,11 @@
 // keeps their counters. See `replicate` in pouchdb-replication.
 import { inspectError, isDenial } from '../core/errors.js';
 import type { ChangesPage } from '../databases/common/changes-reader.js';
-import type { WriteResult } from '../databases/common/write.js';
+import { isFailure, type WriteResult } from '../databases/common/write.js';
 import { isNetworkError, markAsNetworkError } from '../http/error-classes.js';
 import type { HookEvent } from '../pipeline/hooks.js';
+import { RevisionSet } from '../protocol/revision-set.js';
+import { revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Doc, Seq } from '../protocol/types.js';
 import { isRecord } from '../util/guards.js';
 import { type Counters, createCounters, type Replication } from './emitters.js';
@@ -18,8 +20,6 @@ export interface EventsOptions {
   replication: Replication;
   /** Passes an event to the hooks of the latest attempt. */
   notify: (event: HookEvent) => void;
-  /** Returns the number of deferred documents that are not among `docs`. */
-  countDeferredBesides: (docs: Doc[]) => number;
   /** Is called for each `active`, and for each `paused` without an error. */
   onProgress: () => void;
 }
@@ -28,8 +28,10 @@ export interface EventsOptions {
 export interface WriteOutcome {
   /** The end of its batch, if every change up to there is now written. */
   lastSeq: Seq | undefined;
-  /** The next attempt reads and writes the unconfirmed documents again, and counts them. */
-  restarts: boolean;
+  /** The documents for which a failed write has no result. */
+  unwrittenCount: number;
+  /** The changes that are left, if the source reports them. */
+  pending: number | null;
 }
 
 /** Lives as long as the replication. It emits nothing once the app has cancelled that. */
@@ -42,17 +44,10 @@ export class ReplicationEvents {
   #state: 'pending' | 'active' | 'stopped' = 'pending';
   /** The app has been told of requests that are being retried, and not yet of their end. */
   #isFailing = false;
-  /** The error of a failing document that the hooks were told of. */
-  #documentError: unknown;
-  /** A document's failure is reported both during its write and afterwards. */
-  #lastDocumentFailure: unknown;
-
-  /** The changes after the current batch, if the source reports them. */
-  #pendingAfterBatch: number | null = null;
-  /** The changes of that batch whose documents are still to be fetched. */
-  #unfetchedCount = 0;
-  /** The documents of the latest fetch that have not been reported. */
-  #unreportedCount = 0;
+  /** What a failed write has left. It only counts if no restart writes it again. */
+  #unwritten: { count: number; errors: BulkDocsResult[] } | undefined;
+  /** A restart may send a denied document again. */
+  #deniedRevisions = new RevisionSet();
 
   constructor(options: EventsOptions) {
     this.#options = options;
@@ -65,6 +60,8 @@ export class ReplicationEvents {
 
   startAttempt(): void {
     this.#startTime = new Date().toISOString();
+    this.#counters.docs_read -= this.#unwritten?.count ?? 0;
+    this.#unwritten = undefined;
     // After `paused` with an error, the next batch has to emit `active`.
     if (this.#isFailing) this.#state = 'stopped';
     this.#isFailing = false;
@@ -77,53 +74,52 @@ export class ReplicationEvents {
 
   // Batches
 
-  startBatch({ changes, lastSeq, pending }: ChangesPage): void {
+  startBatch({ changes, lastSeq }: ChangesPage): void {
     const wasActive = this.#state === 'active';
     this.#state = 'active';
-    this.#pendingAfterBatch = pending;
     this.#emitCheckpoints(() => changes.map(({ seq }) => ({ pending_batch: seq })));
     if (!wasActive) this.#emitActive();
     this.#emitCheckpoints(() => [{ start_next_batch: lastSeq }]);
     this.#emitCheckpoints(() => changes.map(({ row }) => ({ revs_diff: row })));
   }
 
-  /** @param missingCount - The documents of which the target lacks a revision. */
-  recordDiff(missingCount: number): void {
-    this.#unfetchedCount = missingCount;
-  }
-
-  recordFetch(docs: Doc[], { hasMore }: { hasMore: boolean }): void {
-    const changeCount = new Set(docs.map(({ _id }) => _id)).size;
-    // A wrapper may have added documents.
-    this.#unfetchedCount = hasMore ? Math.max(1, this.#unfetchedCount - changeCount) : 0;
-    this.#unreportedCount = docs.length;
-    this.#counters.docs_read += docs.length;
+  recordRead(count: number): void {
+    this.#counters.docs_read += count;
   }
 
   /** Reports a part of the current write. {@link reportWrite} must not repeat its documents. */
-  reportConfirmed(docs: Doc[]): void {
-    this.#unreportedCount -= docs.length;
+  reportConfirmed(docs: Doc[], pending: number | null): void {
     this.#counters.docs_written += docs.length;
-    this.#emitChange(docs, this.#unreportedCount + this.#unfetchedCount);
+    this.#emitChange(docs, pending);
   }
 
   /** As in PouchDB, an error for a document's ID counts for all of its leaves. */
   reportWrite({ docs, results, fatalError }: WriteResult, outcome: WriteOutcome): void {
     const rejections = results.filter(({ error }) => error);
     const errorsById = new Map(rejections.map((result) => [result.id, result]));
-    const errors = docs.flatMap((doc): BulkDocsResult | [] => errorsById.get(doc._id) ?? []);
-    const unconfirmedCount = fatalError ? this.#unreportedCount - docs.length : 0;
-    const counters = this.#counters;
-    if (outcome.restarts) counters.docs_read -= unconfirmedCount;
-    else counters.doc_write_failures += unconfirmedCount;
-    counters.docs_written += docs.length - errorsById.size;
-    counters.doc_write_failures += errorsById.size;
-    counters.errors = [...counters.errors, ...errors];
-    counters.last_seq = outcome.lastSeq ?? counters.last_seq;
+    const errorsOf = (list: Doc[]) =>
+      list.flatMap((doc): BulkDocsResult | [] => errorsById.get(doc._id) ?? []);
+    const rejected = docs.filter((doc) => errorsById.has(doc._id));
+    const failures = errorsOf(rejected).filter(isFailure);
+    const denied = rejected.filter((doc) => isDenial(errorsById.get(doc._id)));
+    const denials = errorsOf(denied.filter((doc) => !this.#deniedRevisions.has(revisionOf(doc))));
+    for (const doc of denied) this.#deniedRevisions.add(revisionOf(doc));
 
-    for (const denial of errors.filter(isDenial)) this.#emitWithState('denied', denial);
+    const counters = this.#counters;
+    counters.docs_read -= denied.length - denials.length;
+    counters.docs_written += docs.length - errorsById.size;
+    counters.doc_write_failures += new Set(denials).size;
+    counters.errors = [...counters.errors, ...denials];
+    counters.last_seq = outcome.lastSeq ?? counters.last_seq;
+    if (fatalError)
+      this.#unwritten = {
+        count: outcome.unwrittenCount + new Set(failures).size,
+        errors: failures,
+      };
+
+    for (const denial of denials) this.#emitWithState('denied', denial);
     const writtenDocs = docs.filter((doc) => !errorsById.has(doc._id));
-    this.#emitChange(writtenDocs, this.#unfetchedCount);
+    this.#emitChange(writtenDocs, outcome.pending);
   }
 
   reportCheckpoint(seq: Seq): void {
@@ -139,40 +135,12 @@ export class ReplicationEvents {
     this.#emitActive();
   }
 
-  /** @param error - Set if a document is waiting for a retry. */
-  reportIdle(error?: unknown): void {
-    if (error) {
-      this.#emit('requestError', this.#toPublicError(error));
-      this.#state = 'stopped';
-      this.#emitPausedWith(error);
-    } else {
-      this.#state = 'pending';
-      this.#emitPaused();
-    }
+  reportIdle(): void {
+    this.#state = 'pending';
+    this.#emitPaused();
   }
 
   // Failures
-
-  /**
-   * Reports a document that has used up its tries, while others are still being transferred.
-   * `paused` is PouchDB's only event for an error that does not end the replication.
-   */
-  reportDocumentFailure(error: unknown): void {
-    if (error === this.#lastDocumentFailure) return;
-    this.#lastDocumentFailure = error;
-    this.setDocumentError(error);
-    if (this.#state !== 'active') return;
-    this.#emitPausedWith(error);
-    this.#emitActive();
-  }
-
-  /** @param error - `undefined` if no document is failing. */
-  setDocumentError(error: unknown): void {
-    if (error === this.#documentError) return;
-    this.#documentError = error;
-    const publicError = error === undefined ? null : this.#toPublicError(error);
-    this.#options.notify({ type: 'documentFailing', error: publicError });
-  }
 
   /** Reports requests that are still being retried after several seconds. */
   reportFailing(error: unknown): void {
@@ -182,7 +150,7 @@ export class ReplicationEvents {
     this.#emitPausedWith(error);
   }
 
-  /** Reports that those requests have succeeded, or that their transfer is under way again. */
+  /** Reports that those requests have succeeded. */
   reportResumed({ isCaughtUp }: { isCaughtUp: boolean }): void {
     if (!this.#isFailing) return;
     this.#isFailing = false;
@@ -192,10 +160,12 @@ export class ReplicationEvents {
 
   /** Reports a failed attempt that is retried. As in PouchDB, the counters start again. */
   reportRetry(error: unknown): void {
+    this.#countUnwritten();
     const result = this.#resultOf('aborting');
     const wasStopped = this.#state === 'stopped';
     this.#state = 'stopped';
     this.#counters = createCounters();
+    this.#deniedRevisions = new RevisionSet();
     this.#emit('requestError', toPublicError(error, result));
     // `paused` is only emitted for the first of several failures in a row.
     if (!wasStopped) this.#emitPausedWith(error, result);
@@ -211,7 +181,15 @@ export class ReplicationEvents {
 
   /** Returns the argument of `error`. */
   finalErrorOf(error: unknown): Error {
+    this.#countUnwritten();
     return toPublicError(error, this.finalResultOf('aborting'));
+  }
+
+  #countUnwritten(): void {
+    const { count = 0, errors = [] } = this.#unwritten ?? {};
+    this.#unwritten = undefined;
+    this.#counters.doc_write_failures += count;
+    this.#counters.errors = [...this.#counters.errors, ...errors];
   }
 
   #resultOf(status: ReplicationResult['status']): ReplicationResult {
@@ -238,14 +216,10 @@ export class ReplicationEvents {
     this.#publishState();
   }
 
-  /** @param unwrittenCount - The changes of the batch that are still to be written. */
-  #emitChange(docs: Doc[], unwrittenCount: number): void {
+  #emitChange(docs: Doc[], pending: number | null): void {
     if (docs.length === 0) return;
     const change = { ok: true, start_time: this.#startTime, ...this.counters, docs };
-    if (this.#pendingAfterBatch === null) return this.#emitWithState('change', change);
-    const deferredCount = this.#options.countDeferredBesides(docs);
-    const pending = this.#pendingAfterBatch + unwrittenCount + deferredCount;
-    this.#emitWithState('change', { ...change, pending });
+    this.#emitWithState('change', pending === null ? change : { ...change, pending });
   }
 
   /** Few apps listen for these events, so their arguments are only created on demand. */

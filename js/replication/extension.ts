@@ -3,7 +3,6 @@
 import type { StatsCollector } from '../core/stats.js';
 import type { TransferContext } from '../pipeline/context.js';
 import type { Hooks } from '../pipeline/hooks.js';
-import type { WaitingDocuments } from '../pipeline/waiting-documents.js';
 import type {
   EventEmitter,
   PouchInstance,
@@ -61,18 +60,12 @@ export interface AttemptView {
   readonly context: Omit<TransferContext, 'hooks'>;
   /** `undefined` unless one database is local, and the other one is a server. */
   readonly pair: ServerPair | undefined;
-  readonly waiting: Pick<WaitingDocuments, 'has' | 'hasDeferred' | 'heldDeletionIds'>;
   /** An earlier attempt of this direction has failed or was restarted. */
   readonly isRetry: boolean;
   /** Aborts when the attempt ends. */
   readonly signal: AbortSignal;
   /** Ends the attempt, and starts another one. The reason is logged. */
   readonly restart: (reason: string) => void;
-  /**
-   * Tells the core that the server has lost revisions, so that it pushes them again. That neither
-   * restarts an attempt nor calls `onDoubt`. It may be used after the attempt.
-   */
-  readonly reportRestore: () => void;
   /** Keeps the push of a `sync` from waiting for its pull. It may be used after the attempt. */
   readonly startPushNow: () => void;
 }

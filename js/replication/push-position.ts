@@ -3,12 +3,8 @@
 // A `sync` emits `paused` once both directions have, and apps take that to mean that their edits are
 // uploaded. But the push stays paused while it reads past pulled documents, and a fast pull can end
 // before it has reached an edit behind them. PouchDB's push is active for pulled documents too.
-//
-// The first `paused` also waits for the push's checkpoint. An app may cancel the sync then, and the
-// next push would compare the pulled documents again, and upload those that have been purged since.
 import type { LocalDatabase } from '../databases/local/local-database.js';
-import { Notifier, whenSettled } from '../util/async.js';
-import type { Checkpointer } from './checkpoints/checkpointer.js';
+import { Notifier } from '../util/async.js';
 
 /** The wait ends if the push makes no progress for this long. A filter may hide the last changes. */
 const MAX_STALL_MS = 500;
@@ -18,15 +14,13 @@ export class PushPosition {
   readonly #changed = new Notifier();
   /** The local sequence that the push has reached, or `undefined` unless it waits for changes. */
   #idleSeq: number | undefined;
-  #checkpointer: Checkpointer | undefined;
 
   constructor(local: LocalDatabase) {
     this.#local = local;
   }
 
   /** Call this when the push waits for changes after `seq`. */
-  markIdle(seq: number, checkpointer: Checkpointer): void {
-    this.#checkpointer = checkpointer;
+  markIdle(seq: number): void {
     this.#idleSeq = seq;
     this.#changed.notifyAll();
   }
@@ -35,11 +29,6 @@ export class PushPosition {
   markActive(): void {
     this.#idleSeq = undefined;
     this.#changed.notifyAll();
-  }
-
-  /** Resolves when a checkpoint covers the echoes so far. The push reports its own failure. */
-  flushEchoes(): Promise<void> {
-    return whenSettled(this.#checkpointer?.flushEchoes());
   }
 
   /**

@@ -1,11 +1,11 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
-// databases, and what the server is known to have.
+// databases, and which revisions were just pulled.
 import { Log } from '../core/log.js';
 import { stallTimeoutOf } from '../core/options.js';
 import type { RestartReason } from '../core/restarts.js';
 import { isLocal, type OpenDatabase, openDatabase, usableDatabaseOf } from '../databases/open.js';
 import { isRemote } from '../databases/remote-database.js';
-import { HookList, type Outcome } from '../pipeline/hooks.js';
+import { HookList } from '../pipeline/hooks.js';
 import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.js';
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';
 import {
@@ -15,14 +15,12 @@ import {
   type PouchInstance,
 } from '../pouchdb-internals/members.js';
 import { computeReplicationId } from '../pouchdb-internals/replication-id.js';
-import { isRelativeSeq } from '../protocol/sequences.js';
-import { createDeferred, onAbort, throwIfAborted, whenSettled } from '../util/async.js';
+import { createDeferred, whenSettled } from '../util/async.js';
 import { redactedUrl } from '../util/url.js';
 import type { Group } from './direction.js';
-import type { Replication } from './emitters.js';
 import { type Call, type CallDirection, type Extension, pushOf } from './extension.js';
 import { FeedDeferral } from './feed-deferral.js';
-import { KnownRevisions } from './known-revisions/known-revisions.js';
+import { PulledRevisions } from './pulled-revisions.js';
 import { PushPosition } from './push-position.js';
 import { Replicator } from './replicator.js';
 import { ServerPair } from './server-pair.js';
@@ -35,8 +33,6 @@ export interface StartParams {
   builtinReplicate: BuiltinReplicate;
   call: Call;
   extensions: Extension[];
-  /** Runs a completed direction of a `sync` again, without `retry`. */
-  repeat?: (direction: CallDirection) => Replication;
 }
 
 export async function startReplication(params: StartParams): Promise<void> {
@@ -79,9 +75,7 @@ class ReplicationGroup {
   #usableDatabases: [OpenDatabase, OpenDatabase];
   readonly #log: Log;
   readonly #pair: ServerPair | undefined;
-  readonly #known: KnownRevisions;
-  /** The direction that uploads to a server, if there is one. */
-  readonly #push: CallDirection | undefined;
+  readonly #pulled: PulledRevisions | undefined;
   readonly #feedDeferral: FeedDeferral | undefined;
   readonly #pushPosition: PushPosition | undefined;
   readonly #replicators = new Map<CallDirection, Replicator>();
@@ -98,8 +92,7 @@ class ReplicationGroup {
     this.#usableDatabases = databases;
     this.#log = log;
     this.#pair = ServerPair.between(...databases);
-    this.#known = new KnownRevisions(this.#pair);
-    this.#push = push;
+    this.#pulled = this.#pair && PulledRevisions.of(this.#pair);
     this.#runningDirections = new Set(directions);
     const pull = directions.find((direction) => direction !== push);
     if (this.#pair && push && pull) {
@@ -167,7 +160,7 @@ class ReplicationGroup {
       direction,
       extensions,
       pair: this.#pair,
-      known: this.#known,
+      pulled: this.#pulled,
       feedDeferral: this.#feedDeferral,
       pushPosition: this.#pushPosition,
       group,
@@ -193,9 +186,8 @@ class ReplicationGroup {
       restartOtherDirection: () => this.#restartOthers(direction, 'restoreFoundByOtherDirection'),
       startBuiltinReplicator: (builtinOptions) =>
         builtinReplicate.call(PouchDB, source, target, builtinOptions),
-      repeatLostPush: (hooks, signal) => this.#repeatLostPush(hooks, signal),
       onStopped: () => this.#onStopped(direction),
-      beforeEnd: (outcome) => this.#beforeEnd(direction, outcome),
+      beforeEnd: () => this.#beforeEnd(),
     };
   }
 
@@ -207,19 +199,6 @@ class ReplicationGroup {
       this.#replicators.get(direction)?.wakeUp(isNewNetwork);
   }
 
-  /** A completed push cannot restart, so the pull repeats it if the server has lost it. */
-  async #repeatLostPush(pullHooks: HookList, signal: AbortSignal): Promise<void> {
-    const { repeat } = this.#params;
-    // `now` selects nothing from before the call, and a later `now` would skip the edits since.
-    if (!repeat || !this.#push || isRelativeSeq(this.#push.options.since)) return;
-    if (!(await this.#known.hasLostPush())) return;
-    throwIfAborted(signal);
-    pullHooks.notify({ type: 'transferring' });
-    const push = repeat(this.#push);
-    onAbort(signal, () => push.cancel());
-    await push;
-  }
-
   #onStopped(direction: CallDirection): void {
     this.#runningDirections.delete(direction);
     this.#feedDeferral?.end();
@@ -229,9 +208,7 @@ class ReplicationGroup {
   }
 
   /** The direction that ends last waits for the local writes of both. */
-  #beforeEnd(direction: CallDirection, outcome: Outcome): Promise<void> | undefined {
-    const hasCompleted = outcome.event === 'complete' && outcome.value.status === 'complete';
-    if (hasCompleted && direction === this.#push) this.#known.recordPushComplete();
+  #beforeEnd(): Promise<void> | undefined {
     this.#unendedCount -= 1;
     if (this.#unendedCount > 0) return undefined;
     const locals = this.#databases.filter(isLocal);

@@ -12,9 +12,10 @@ import {
 import { type RestartReason, RestartRequiredError } from '../core/restarts.js';
 import { isLocal, isPlainRemote } from '../databases/open.js';
 import { backoffOf, MIN_WORK_DELAY_MS } from '../http/backoff.js';
-import { isTimeout } from '../http/error-classes.js';
-import { MAX_RETRY_DELAY_MS, retryDelay } from '../http/retry.js';
-import { retryAfterOf } from '../http/retry-after.js';
+import { hasErrorClass, isTimeout, mayBeOutage } from '../http/error-classes.js';
+import { RequestFailures } from '../http/request-failures.js';
+import { MAX_RETRY_DELAY_MS, retryAfterOf } from '../http/retry-after.js';
+import { MissingRevisionError } from '../pipeline/batch.js';
 import type { HookList } from '../pipeline/hooks.js';
 import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.js';
 import { isLive } from '../pouchdb-internals/members.js';
@@ -22,14 +23,20 @@ import { Notifier, resolveWithin, sleep, throwIfAborted } from '../util/async.js
 import { canonicalUrl } from '../util/url.js';
 import { Attempt, type AttemptEnd } from './attempt.js';
 import { fallBackToBuiltin } from './builtin-fallback.js';
+import { RollbackError } from './checkpoints/restore-detector.js';
 import { Direction, type DirectionOptions } from './direction.js';
 import { ReplicationEvents } from './events.js';
-import { RollbackError } from './known-revisions/restore-detector.js';
 import { Loop } from './loop.js';
 import { Startup } from './start.js';
 
-/** If this many restarts do not reach the end of the feed, the next one counts as a failure. */
+/** If this many restarts make no progress, the next one counts as a failure. */
 const MAX_CONSECUTIVE_RESTARTS = 6;
+
+/** The same if a failure has ended the attempts, and no repeat of its request has succeeded. */
+const MAX_FAILED_RESTARTS = 2;
+
+/** The delay of the second restart in a row. It doubles for each further one. */
+const RESTART_DELAY_MS = 250;
 
 /** An error waits this long for the last checkpoint, so that the app still hears of it in time. */
 const MAX_FINAL_CHECKPOINT_WAIT_MS = 2_000;
@@ -54,12 +61,19 @@ export class Replicator {
   #lastRollback: RollbackError | undefined;
 
   constructor(options: DirectionOptions) {
-    const direction = new Direction(options);
+    const failures = new RequestFailures({
+      retries: Boolean(options.context.options.retry),
+      onLasting: (error) => this.#events.reportFailing(error),
+      onRecovered: () => {
+        direction.context.hooks.notify({ type: 'requestsFailing', error: null });
+        this.#events.reportResumed({ isCaughtUp: this.#isCaughtUp });
+      },
+    });
+    const direction: Direction = new Direction(options, failures);
     this.#direction = direction;
     this.#events = new ReplicationEvents({
       replication: direction.replication,
       notify: (event) => direction.context.hooks.notify(event),
-      countDeferredBesides: (docs) => direction.stages.waiting.countDeferredBesides(docs),
       // As in PouchDB, the backoff only grows while no change can be read.
       onProgress: () => (this.#lastBackoffMs = 0),
     });
@@ -83,9 +97,9 @@ export class Replicator {
    */
   wakeUp(isNewNetwork: boolean): void {
     const loop = this.#loop;
+    this.#retryRequested.notifyAll();
     if (this.#attempt.signal.aborted) {
       this.#lastBackoffMs = 0;
-      this.#retryRequested.notifyAll();
     } else if (loop?.isIdle && !(isNewNetwork && loop.hasBackgroundWork)) {
       loop.pollNow(isNewNetwork);
     } else if (isNewNetwork) {
@@ -102,7 +116,7 @@ export class Replicator {
       if (this.#hasStopped) return;
       if (end.type === 'restart') this.#prepareRestart(end.cause);
       else if (end.type === 'failed' && this.#mayRetry(end.error)) await this.#backOff(end.error);
-      else return this.#finish(end);
+      else if (end.type !== 'retry') return this.#finish(end);
       this.#attempt = this.#createAttempt({ isRetry: true });
     }
   }
@@ -125,21 +139,27 @@ export class Replicator {
     events.startAttempt();
     try {
       // The first restart is immediate, as it is usually the only one.
-      const delayMs = retryDelay(this.#consecutiveRestarts - 1);
-      if (delayMs > 0) await sleep(delayMs, signal);
+      const doublings = this.#consecutiveRestarts - 2;
+      if (doublings >= 0) await sleep(RESTART_DELAY_MS * 2 ** doublings, signal);
       throwIfAborted(signal);
       direction.prepare(attempt);
       this.#hooksByAttempt.set(attempt, direction.context.hooks);
-      this.#watchFailures(signal);
+      const { source, target } = direction.context;
+      for (const { liveness } of [source, target]) liveness?.watch(direction.failures, signal);
       if (direction.builtinLimits.isActive) {
         await this.#startup?.waitForFinalCheckpoint();
         await direction.builtinLimits.waitForEarlierRequests(signal);
       }
       throwIfAborted(signal);
-      this.#startup = new Startup({ direction, attempt, events });
+      this.#startup = new Startup({
+        direction,
+        attempt,
+        onReconnect: ({ outageError }) => this.#loop?.onReconnect(outageError),
+      });
       const parts = await this.#startup.run();
       throwIfAborted(signal);
-      this.#loop = new Loop({ ...parts, direction, attempt, events });
+      const onSecondPassError = (error: unknown) => void this.#failSecondPass(error, attempt);
+      this.#loop = new Loop({ ...parts, direction, attempt, events, onSecondPassError });
       await this.#loop.run();
       attempt.end({ type: 'complete' });
     } catch (error) {
@@ -147,21 +167,14 @@ export class Replicator {
     }
   }
 
-  /** Tells the app of a failure that a lower layer is still retrying. */
-  #watchFailures(signal: AbortSignal): void {
-    const { source, target, options, hooks } = this.#direction.context;
-    const resume = () => this.#events.reportResumed({ isCaughtUp: this.#isCaughtUp });
-    const watcher = {
-      retries: Boolean(options.retry),
-      onFailing: (error: unknown) => this.#events.reportFailing(error),
-      onTrying: resume,
-      onRecovered: () => {
-        hooks.notify({ type: 'requestsFailing', error: null });
-        resume();
-      },
-    };
-    source.liveness?.clock.watch({ ...watcher, role: 'source' }, signal);
-    target.liveness?.clock.watch({ ...watcher, role: 'target' }, signal);
+  /** Lets the first pass of a live replication run during the backoff. Never rejects. */
+  async #failSecondPass(error: unknown, attempt: Attempt): Promise<void> {
+    const end = await this.#classifyError(error, attempt);
+    if (attempt.signal.aborted) return;
+    if (end.type !== 'failed' || !this.#mayRetry(end.error)) return attempt.end(end);
+    // The next attempt has to read all notes behind the file again.
+    await this.#backOff(end.error, MIN_WORK_DELAY_MS);
+    attempt.end({ type: 'retry' });
   }
 
   /** Whether a live replication has reached the end of the feed in its latest attempt. */
@@ -173,11 +186,18 @@ export class Replicator {
 
   /** Turns a restart into a failure if there have been too many. */
   #limitRestarts(end: AttemptEnd): AttemptEnd {
-    if (this.#loop?.hasReachedEnd) this.#consecutiveRestarts = 0;
+    if (this.#loop?.hasProgressed || this.#loop?.hasPaused) this.#consecutiveRestarts = 0;
     if (end.type !== 'restart' || !end.cause.mayRecur) return end;
+    const { failures } = this.#direction;
+    const { cause: failure } = end.cause;
+    const isFailing = failures.isFailing || failure instanceof MissingRevisionError;
+    const maxCount = failure && isFailing ? MAX_FAILED_RESTARTS : MAX_CONSECUTIVE_RESTARTS;
     this.#consecutiveRestarts += 1;
-    if (this.#consecutiveRestarts <= MAX_CONSECUTIVE_RESTARTS) return end;
+    // The app knows of a lasting failure, so its backoff applies.
+    const isLasting = failure && failures.retries && failures.isLasting();
+    if (this.#consecutiveRestarts <= maxCount && !isLasting) return end;
     this.#consecutiveRestarts = 0;
+    if (failure) return { type: 'failed', error: failure };
     const url = canonicalUrl(this.#direction.context.target.pouch);
     const context = { operation: 'Too many restarts', url };
     const error = requestError(context, end.cause.message, { code: 'fast_sync_restarts' });
@@ -185,10 +205,9 @@ export class Replicator {
   }
 
   #prepareRestart(cause: RestartRequiredError): void {
-    const { log, hooks } = this.#direction.context;
+    const { log } = this.#direction.context;
     if (cause.mayRecur) log.warn('Restarting from the checkpoint', cause);
     else log.debug('Restarting', cause.message);
-    hooks.notify({ type: 'requestsFailing', error: null });
   }
 
   #mayRetry(error: unknown): boolean {
@@ -199,21 +218,20 @@ export class Replicator {
     return Boolean(options.retry) || (isLive(options) && isTimeout(error));
   }
 
-  async #backOff(error: unknown): Promise<void> {
-    const { context, stages, group, builtinLimits } = this.#direction;
+  async #backOff(error: unknown, minDelayMs = 0): Promise<void> {
+    const { context, group, failures } = this.#direction;
     const { source, target, options, log } = context;
     group.letOtherDirectionStart();
-    builtinLimits.stopClock();
+    failures.stop();
+    this.#consecutiveRestarts = 0;
+    this.#direction.sizerKey = {};
     log.warn('The replication has failed, and will retry', error);
     this.#events.reportRetry(error);
     if (this.#hasStopped) return;
 
-    if (this.#startup?.isWritingEarlyCheckpoint) this.#lastBackoffMs = 0;
     this.#lastBackoffMs = backoffOf(options, log)(this.#lastBackoffMs);
     const requestedMs = Math.min(retryAfterOf(error) ?? 0, MAX_RETRY_DELAY_MS);
-    // A document that keeps failing is retried no sooner than in a live replication.
-    const documentDelayMs = error === stages.waiting.firstError ? MIN_WORK_DELAY_MS : 0;
-    const delayMs = Math.max(this.#lastBackoffMs, requestedMs, documentDelayMs);
+    const delayMs = Math.max(this.#lastBackoffMs, requestedMs, minDelayMs);
     log.debug(`Starting the next attempt in ${delayMs} ms`);
     await this.#retryRequested.wait(undefined, delayMs);
     for (const remote of [source, target].filter(isPlainRemote)) remote.forgetId();
@@ -231,13 +249,26 @@ export class Replicator {
     if (error instanceof WithheldEventsError) return { type: 'eventsWithheld' };
     const reason = attempt.signal.aborted ? undefined : this.#findFallback(error);
     if (reason) return { type: 'restart', cause: new RestartRequiredError(reason) };
-    return { type: 'failed', error };
+    if (attempt.signal.aborted || !this.#deservesRestart(error)) return { type: 'failed', error };
+    return { type: 'restart', cause: new RestartRequiredError('interrupted', undefined, error) };
+  }
+
+  /** Whether another attempt will probably succeed, so that the app need not be told. */
+  #deservesRestart(error: unknown): boolean {
+    // It may have been purged or replaced, which only the feed shows.
+    if (error instanceof MissingRevisionError) return true;
+    // Among many requests on a lossy link, one may be dropped several times in a row.
+    const { failures } = this.#direction;
+    const wasDropped = failures.isFailing && hasErrorClass(failures.outageError, 'network');
+    return wasDropped && mayBeOutage(error) && Boolean(this.#loop?.hasProgressed);
   }
 
   /** Returns the reason to restart if the next attempt will do more as PouchDB does. */
   #findFallback(error: unknown): RestartReason | undefined {
     const { context, builtinLimits } = this.#direction;
     if (isWrongPassword(error) || isStorageError(error)) return undefined;
+    // Other requests would not change the outcome of a local write.
+    if (this.#attempt.step === 'writing' && !context.target.isRemote) return undefined;
     if (context.source.whyUnusable || context.target.whyUnusable) return 'routeChanged';
     const isCatchingUp = this.#loop !== undefined && !this.#isCaughtUp;
     const progress = { isCatchingUp, hasBacklog: this.#loop?.hasBacklog ?? false };
@@ -245,12 +276,10 @@ export class Replicator {
   }
 
   async #handleRollback(error: RollbackError, attempt: Attempt): Promise<void> {
-    const { known, group } = this.#direction;
     const hooks = this.#hooksByAttempt.get(attempt);
     if (!hooks || error === this.#lastRollback || !error.database.isRemote) return;
     this.#lastRollback = error;
-    const { restartOtherDirection } = group;
-    await known.handleRestore({ isConfirmed: error.isConfirmed, hooks, restartOtherDirection });
+    await this.#direction.handleRestore(hooks, { restartsOther: true });
   }
 
   /** Reopens a local database that the error has closed, and returns the error to report. */
@@ -289,11 +318,11 @@ export class Replicator {
   }
 
   #stop(): void {
-    const { group, builtinLimits, activeTask } = this.#direction;
+    const { group, failures, activeTask } = this.#direction;
     this.#hasStopped = true;
     this.#retryRequested.notifyAll();
     group.letOtherDirectionStart();
-    builtinLimits.stopClock();
+    failures.stop();
     activeTask.remove();
     group.onStopped();
   }

@@ -14,10 +14,12 @@ import { type CachedServer, loadCachedServer } from '../databases/local/known-se
 import type { LocalDatabase } from '../databases/local/local-database.js';
 import { serverOf } from '../databases/open.js';
 import { queryChanges } from '../databases/pouch/pouch-source.js';
+import { mayBeOutage } from '../http/error-classes.js';
 import type { TransferContext } from '../pipeline/context.js';
 import type { StartWait } from '../pipeline/hooks.js';
 import { Pipeline } from '../pipeline/pipeline.js';
-import { transferAhead } from '../pipeline/transfer.js';
+import { SkippedChanges } from '../pipeline/skipped-changes.js';
+import { transferAhead } from '../pipeline/transfer-ahead.js';
 import { startTimeout } from '../platform/timers.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
@@ -38,10 +40,8 @@ import {
   type StartingPoint,
   waitForFinalCheckpoint,
 } from './checkpoints/checkpointer.js';
-import type { FeedGuard } from './checkpoints/feed-guard.js';
+import { OutageGuard } from './checkpoints/outage-guard.js';
 import type { Direction } from './direction.js';
-import type { ReplicationEvents } from './events.js';
-import type { UnconfirmedRevisions } from './known-revisions/unconfirmed-revisions.js';
 import type { LoopParts } from './loop.js';
 
 /** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
@@ -53,7 +53,8 @@ const MAX_NEW_DEVICE_CHANGES = 20;
 export interface StartupOptions {
   direction: Direction;
   attempt: Attempt;
-  events: ReplicationEvents;
+  /** See `FeedControls`. */
+  onReconnect: (interruption: Interruption) => void;
 }
 
 /** Where a pipeline starts, and what is known about the target. */
@@ -86,40 +87,32 @@ interface RunningPipeline {
 
 export class Startup {
   readonly #attempt: Attempt;
-  readonly #events: ReplicationEvents;
+  readonly #onReconnect: StartupOptions['onReconnect'];
   readonly #direction: Direction;
   readonly #context: TransferContext;
-  readonly #feedGuard: FeedGuard;
-  readonly #unconfirmed: UnconfirmedRevisions;
+  readonly #guard: OutageGuard;
+  /** Only the pipeline that the attempt uses adds any. */
+  readonly #skipped = new SkippedChanges();
   /** The pipeline that was started from a guess. */
   #speculative: RunningPipeline | undefined;
   #writtenAhead: Promise<RevisionSet> | undefined;
   readonly #confirmedSince = createDeferred<Seq>();
-  #checkpointer: Checkpointer | undefined;
   /** The pipeline that the attempt uses, once that is decided. */
   #running: RunningPipeline | undefined;
   #replicationId: string | undefined;
   #startWait: StartWait | undefined;
-  #isWritingEarlyCheckpoint = false;
 
-  constructor({ direction, attempt, events }: StartupOptions) {
-    const { context, stages, known } = direction;
+  constructor({ direction, attempt, onReconnect }: StartupOptions) {
     this.#attempt = attempt;
-    this.#events = events;
+    this.#onReconnect = onReconnect;
     this.#direction = direction;
-    this.#context = context;
-    this.#feedGuard = direction.createFeedGuard(attempt.signal);
-    this.#unconfirmed = known.track(context, stages.diff, attempt.signal);
-  }
-
-  /** Whether the attempt has got as far as a write that PouchDB only sends after `active`. */
-  get isWritingEarlyCheckpoint(): boolean {
-    return this.#isWritingEarlyCheckpoint;
+    this.#context = direction.context;
+    this.#guard = new OutageGuard(direction.failures);
   }
 
   /** @throws if a database fails, or the signal aborts. */
   async run(): Promise<LoopParts> {
-    const { group, stages, activeTask, isPush, feedDeferral } = this.#direction;
+    const { group, activeTask, isPush, feedDeferral } = this.#direction;
     const { hooks, log, stats } = this.#context;
     const { signal } = this.#attempt;
     await group.waitForTurn();
@@ -129,34 +122,33 @@ export class Startup {
     throwIfAborted(signal);
     const { replicationId, actualId } = await this.#connect(guess);
 
-    const finding = this.#findStart(replicationId, actualId);
-    // The plain route sends one request at a time.
-    if (!this.#server) await finding;
-    const checking = this.#checkEarlierPulls();
-    const [{ checkpointer, startingPoint }, arePullsValid] = await Promise.all([finding, checking]);
-    this.#checkpointer = checkpointer;
+    const { checkpointer, startingPoint } = await this.#findStart(replicationId, actualId);
     const isTargetEmpty = await this.#isTargetEmpty();
-    const wasServerBehind = await this.#handleServerBehind(startingPoint);
-    const confirmed = arePullsValid ? this.#confirmGuess(guess, startingPoint) : undefined;
+    await this.#handleServerBehind(startingPoint);
+    const confirmed = this.#confirmGuess(guess, startingPoint);
     // If a known server has lost its checkpoint, the database may be gone too.
     if (guess?.knownServer && !confirmed?.start.hasRunBefore) await this.#ensureDatabasesExist();
 
     throwIfAborted(signal);
-    const { since: checkpointSeq, sharesSession } = startingPoint;
-    const since = stages.waiting.resume(checkpointer.fingerprint) ?? checkpointSeq;
-    const start = { replicationId, checkpointSeq, since, sharesSession, wasServerBehind };
-    await hooks.run((each) => each.afterStart?.({ ...start, checkpoints: checkpointer }));
+    const { since, sharesSession } = startingPoint;
+    const start = { replicationId, checkpointSeq: since, checkpoints: checkpointer };
+    await hooks.run((each) => each.afterStart?.(start));
     throwIfAborted(signal);
     this.#confirmedSince.resolve(since);
     const continuesEarlierCall = since !== 0 && stats.docsWritten === 0;
     if (!isPush && continuesEarlierCall) feedDeferral?.end();
-    if (this.#feedGuard.needsEarlyCheckpoint) await this.#writeEarlyCheckpoint(checkpointer);
     this.#running =
       confirmed ?? this.#replacePipeline({ since, isTargetEmpty, hasRunBefore: sharesSession });
-    log.debug(`The attempt starts at sequence ${formatSeq(checkpointSeq)}`);
-    activeTask.start(checkpointSeq);
+    log.debug(`The attempt starts at sequence ${formatSeq(since)}`);
+    activeTask.start(since);
     const { pipeline } = this.#running;
-    return { checkpointSeq, since, pipeline, checkpointer, unconfirmed: this.#unconfirmed };
+    return {
+      checkpointSeq: since,
+      pipeline,
+      skipped: this.#skipped,
+      checkpointer,
+      guard: this.#guard,
+    };
   }
 
   /** Once the signal has aborted, waits until the attempt's last checkpoint is written. */
@@ -179,16 +171,6 @@ export class Startup {
       this.#startWait = { finished: awaitLater(finished) };
     }
     return this.#guessStart();
-  }
-
-  /** Returns false if echoes of earlier pulls may have been postponed, although they must not be. */
-  async #checkEarlierPulls(): Promise<boolean> {
-    const { echoes } = this.#unconfirmed;
-    if (this.#attempt.isRetry) echoes?.excludeEarlierPulls();
-    if (!echoes?.includesEarlierPulls || (await this.#direction.known.hasPullCheckpoint()))
-      return true;
-    echoes.excludeEarlierPulls();
-    return false;
   }
 
   // Guessing the starting point
@@ -269,7 +251,7 @@ export class Startup {
     { since, sharesSession }: StartingPoint,
   ): RunningPipeline | undefined {
     const speculative = this.#speculative;
-    if (!speculative || speculative.pipeline.hasFailed) return undefined;
+    if (!speculative || speculative.pipeline.hasFailed || this.#guard.isInDoubt) return undefined;
     // The database may have been deleted, and then the pipeline's first requests get a 404.
     if (guess?.knownServer && !sharesSession) return undefined;
     const isCorrect =
@@ -339,7 +321,6 @@ export class Startup {
   async #logInWithFeed(source: Server, start: Guess): Promise<void> {
     const { signal } = this.#attempt;
     const login = new FeedLogin(signal);
-    const sentAt = performance.now();
     const running = this.#startPipeline(start, login);
     // If the feed is stuck, the push should get the next turn in the lockout guard, after the timeout.
     const letPushStart = () => this.#direction.group.letOtherDirectionStart();
@@ -354,7 +335,7 @@ export class Startup {
     running.controller.abort();
     // With any other error, a gateway may only have rejected the parameters.
     if (hasStatus(failure.error, 401) || isLockout(failure.error)) throw failure.error;
-    source.liveness.clock.recordReplacedFailure('feed', sentAt);
+    if (mayBeOutage(failure.error)) this.#direction.failures.record('feed', failure.error);
     await (hasStatus(failure.error, 404)
       ? source.infoCache.createIfAllowed()
       : source.ensureExists());
@@ -394,7 +375,7 @@ export class Startup {
 
   #createCheckpointer(replicationId: string): Checkpointer {
     const { signal } = this.#attempt;
-    const { ownCheckpoint } = this.#direction;
+    const { ownCheckpoint, restoreDetector, failures } = this.#direction;
     const { source, target, options, log } = this.#context;
     throwIfAborted(signal);
     this.#replicationId = replicationId;
@@ -404,8 +385,10 @@ export class Startup {
       target,
       replicationId,
       mode,
-      unconfirmed: this.#unconfirmed,
-      feedGuard: this.#feedGuard,
+      restoreDetector,
+      guard: this.#guard,
+      failures,
+      isPrompt: this.#attempt.isRetry,
       ownCheckpoint,
       onError: (error) => this.#onCheckpointError(error),
       log,
@@ -416,24 +399,15 @@ export class Startup {
   #onCheckpointError(error: unknown): void {
     // The documents that are on their way are valid either way, and would be downloaded again.
     const isInDoubt =
-      error instanceof RestartRequiredError && error.restartReason === 'feedInDoubt';
+      error instanceof RestartRequiredError && error.restartReason === 'interrupted';
     if (isInDoubt && this.#running) this.#running.pipeline.stopReading(error);
     else void this.#attempt.fail(error);
   }
 
-  /** See {@link FeedGuard.needsEarlyCheckpoint}. */
-  async #writeEarlyCheckpoint(checkpointer: Checkpointer): Promise<void> {
-    this.#isWritingEarlyCheckpoint = true;
-    checkpointer.touch();
-    await checkpointer.flush();
-    throwIfAborted(this.#attempt.signal);
-    this.#isWritingEarlyCheckpoint = false;
-    this.#feedGuard.confirmBacklog();
-  }
-
   async #readCheckpoints(replicationId: string, actualId: Promise<string>): Promise<Checkpoints> {
     const checkpointer = this.#createCheckpointer(replicationId);
-    await this.#direction.saveSince(checkpointer, this.#feedGuard);
+    const since = await this.#direction.resolveSince(this.#attempt);
+    if (since !== undefined) await this.#saveSince(checkpointer, since);
     let isReading = true;
     // What a guess downloads is lost if the checkpoints cannot confirm it.
     const reading = checkpointer.read(() => {
@@ -450,18 +424,20 @@ export class Startup {
     return { checkpointer, startingPoint };
   }
 
-  /** Returns whether the server's checkpoint is behind the local one, as it is after a restore. */
-  async #handleServerBehind({ isSourceAhead, isTargetAhead }: StartingPoint): Promise<boolean> {
-    const { isPush, known, group } = this.#direction;
-    if (!(isPush ? isSourceAhead : isTargetAhead)) return false;
-    // If both directions did that, they could keep restarting each other.
-    const restartOtherDirection = isPush ? undefined : group.restartOtherDirection;
-    await known.handleRestore({
-      isConfirmed: false,
-      hooks: this.#context.hooks,
-      restartOtherDirection,
-    });
-    return true;
+  /** Stores the app's `since` as the checkpoint, as PouchDB does. That erases the sign of a restore. */
+  async #saveSince(checkpointer: Checkpointer, since: Seq): Promise<void> {
+    this.#guard.start();
+    await this.#handleServerBehind(await checkpointer.read());
+    await checkpointer.overwrite(since);
+    this.#direction.markSinceSaved();
+  }
+
+  /** After a restore, the server's checkpoint is behind the local one. */
+  async #handleServerBehind({ isSourceAhead, isTargetAhead }: StartingPoint): Promise<void> {
+    const { isPush } = this.#direction;
+    if (!(isPush ? isSourceAhead : isTargetAhead)) return;
+    // If both directions restarted the other, they could keep doing so.
+    await this.#direction.handleRestore(this.#context.hooks, { restartsOther: !isPush });
   }
 
   // The pipeline
@@ -483,14 +459,12 @@ export class Startup {
 
   #startPipeline(start: PipelineStart, login?: FeedLogin): RunningPipeline {
     const { since, isTargetEmpty, targetIds, hasRunBefore } = start;
-    const { stages, isPush } = this.#direction;
+    const { stages, isPush, pulled, isCareful, sizerKey } = this.#direction;
     const context = this.#context;
-    const { echoes } = this.#unconfirmed;
     if (since === 0 && this.#writesAhead)
       this.#writtenAhead ??= awaitLater(this.#writeAhead(start));
     const controller = createChildController(this.#attempt.signal);
-    echoes?.discard();
-    this.#feedGuard.startAt(since);
+    this.#guard.start();
     const pipeline = new Pipeline({
       context,
       stages,
@@ -500,35 +474,22 @@ export class Startup {
         targetIds,
         hasRunBefore,
         isRetry: this.#attempt.isRetry,
-        pulls: echoes,
+        pulls: isPush ? pulled : undefined,
         writtenAhead: this.#writtenAhead,
       },
-      defersFiles: context.pluginOptions.filesLast,
-      onDocumentFailed: (error) => {
-        if (!this.#attempt.signal.aborted) this.#events.reportDocumentFailure(error);
-      },
+      skipped: this.#skipped,
+      isCareful,
       feed: {
         deferral: isPush && since === 0 ? this.#direction.feedDeferral : undefined,
-        onPosition: (seq) => this.#feedGuard.recordPosition(seq),
-        onReconnect: (interruption) => this.#onReconnect(interruption),
+        onReconnect: this.#onReconnect,
+        sizerKey,
         login,
       },
-      checkFeed: () => this.#feedGuard.check(),
+      checkFeed: () => this.#guard.check(),
       onPrefetch: login && (() => this.#direction.group.letOtherDirectionStart()),
       signal: controller.signal,
     });
     return { start, pipeline, controller, login };
-  }
-
-  /** The server may have been restored while the feed was interrupted. */
-  #onReconnect({ wasOutage }: Interruption): void {
-    // Without checkpoints nothing reveals a restore, so the feed is read again, as by PouchDB.
-    const hasNoCheckpoints = this.#context.options.checkpoint === false;
-    if (hasNoCheckpoints && wasOutage) {
-      this.#attempt.restart('feedInterrupted');
-    } else {
-      this.#checkpointer?.checkSource();
-    }
   }
 
   /** Whether an extension writes documents ahead of a feed that starts at 0. */
@@ -540,7 +501,7 @@ export class Startup {
     const { stages } = this.#direction;
     const written = new RevisionSet();
     const transfer = async (changes: Change[]) => {
-      // Other documents may come from an earlier pull, and `afterStart` may check them for a restore.
+      // Other documents may come from an earlier pull.
       if (!isTargetEmpty && (await this.#confirmedSince.promise) !== 0) return undefined;
       const stored = await transferAhead(this.#context, stages, changes, this.#attempt.signal);
       for (const revision of stored) written.add(revision);

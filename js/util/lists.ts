@@ -24,3 +24,9 @@ export function groupBy<Item>(
   }
   return groups;
 }
+
+/** Divides a list into consecutive parts of `size` items. The last one may have fewer. */
+export function chunksOf<Item>(items: readonly Item[], size: number): Item[][] {
+  const count = Math.ceil(items.length / size);
+  return Array.from({ length: count }, (_, index) => items.slice(index * size, (index + 1) * size));
+}

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use super::failed_items::FailedItems;
 use crate::config::BUILTIN_BATCH_SIZE;
 use crate::time::Timestamp;
 
@@ -29,7 +28,6 @@ pub(crate) struct Congestion {
     consecutive_failures: u32,
     /// While this is positive, requests are sequential and no larger than PouchDB's.
     successes_until_recovery: u32,
-    failed_items: FailedItems,
     has_item_timed_out: bool,
 }
 
@@ -54,14 +52,6 @@ impl Congestion {
 
     pub(crate) fn consecutive_failures(&self) -> u32 {
         self.consecutive_failures
-    }
-
-    pub(crate) fn failed_items(&self) -> &FailedItems {
-        &self.failed_items
-    }
-
-    pub(crate) fn failed_items_mut(&mut self) -> &mut FailedItems {
-        &mut self.failed_items
     }
 
     /// Returns `true` if a single item has used up its timeouts, and no request was quick since.

@@ -1,4 +1,4 @@
-//! Pauses and paces the requests of all jobs if the server throttles one of them, or is down.
+//! Pauses and paces the requests of one direction if the server throttles one of them, or is down.
 
 use std::time::Duration;
 
@@ -44,10 +44,6 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    pub(crate) fn is_pacing(&self) -> bool {
-        self.pacing.is_some()
-    }
-
     /// Returns the time at which the next request may be sent, if a pause or pacing forbids
     /// sending one at `now`.
     pub(crate) fn blocked_until(&self, now: Timestamp) -> Option<Timestamp> {

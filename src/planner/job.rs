@@ -63,7 +63,10 @@ impl Job {
             Event::Awaited {
                 max_items,
                 waits_for_all,
-            } => self.delivery.await_next(max_items, waits_for_all),
+            } => {
+                self.state.queue.pass_delivered_failure();
+                self.delivery.await_next(max_items, waits_for_all);
+            }
             Event::Progress { request, bytes } => responses.handle_progress(request, bytes),
             Event::Results {
                 request,
@@ -81,7 +84,7 @@ impl Job {
         if let Some(command) = self.state.commands.pop_front() {
             return Some(command);
         }
-        let is_paused = self.recovery.is_paused(now) || link.throttle.blocked_until(now).is_some();
+        let is_paused = self.recovery.is_paused(now) || self.throttled_until(link, now).is_some();
         if !is_paused && let Some(batch) = self.next_batch(link, load, now) {
             return Some(Command::Send(self.start_request(batch, link, now)));
         }
@@ -97,7 +100,7 @@ impl Job {
         }
         let deadlines = [
             self.recovery.retry_at(),
-            link.throttle.blocked_until(now),
+            self.throttled_until(link, now),
             reads::staggered_until(&self.state, link),
             self.delivery.deadline(),
         ];
@@ -134,12 +137,13 @@ impl Job {
         self.state.in_flight.iter().any(InFlight::is_receiving)
     }
 
+    fn throttled_until(&self, link: &Link, now: Timestamp) -> Option<Timestamp> {
+        link.throttle(&self.state.config.kind)?.blocked_until(now)
+    }
+
     fn enqueue(&mut self, sizes: Vec<u64>, link: &mut Link, now: Timestamp) {
         let kind = &self.state.config.kind;
         link.forget_old_failures(now);
-        link.congestion_mut(kind)
-            .failed_items_mut()
-            .on_enqueued(now);
         let method = match kind {
             Kind::Diff => Method::Diff,
             Kind::Read(settings) if settings.is_couchdb => Method::ReadOneReplica,
@@ -147,6 +151,7 @@ impl Job {
             Kind::Attachment(_) => Method::Attachment,
             Kind::Write(_) => Method::Write,
             Kind::PostOnce => Method::PostOnce,
+            Kind::Single => Method::Single,
         };
         if self.state.queue.item_count() == 0 {
             self.recovery.reset_counts();
@@ -199,7 +204,9 @@ impl Job {
             max_response_bytes: reads::max_response_bytes(kind, &batch, link),
         };
         self.state.request_count += 1;
-        link.throttle.on_sent(now);
+        if let Some(throttle) = link.throttle_mut(kind) {
+            throttle.on_sent(now);
+        }
         for &key in &batch.keys {
             self.state.queue.set_state(key, State::InFlight);
         }

@@ -58,7 +58,8 @@ pub enum Command {
     Probe,
     /// Log that this method is avoided for a while.
     Disable(Method),
-    /// This item keeps failing on its own. It will be delivered, and its latest error applies.
+    /// This item keeps failing on its own. It will be delivered, and its latest error applies. No
+    /// later item is requested until the host awaits another delivery after that.
     FailItem(ItemIndex),
     /// The answer to [`Event::Awaited`]: the next items need no further request.
     Deliver {

@@ -75,6 +75,8 @@ pub(super) struct Queue {
     enqueued_count: u32,
     group_count: u32,
     held_bytes: u64,
+    /// The first abandoned item. No later one is requested.
+    failed_item: Option<ItemIndex>,
 }
 
 impl Queue {
@@ -124,6 +126,7 @@ impl Queue {
     pub(super) fn waiting(&self) -> impl Iterator<Item = &Entry> + Clone {
         self.entries
             .range(self.first_waiting..)
+            .take_while(|entry| self.failed_item.is_none_or(|item| entry.key.item < item))
             .filter(|entry| entry.state == State::Waiting)
     }
 
@@ -151,8 +154,17 @@ impl Queue {
         self.requeue(key, 0);
     }
 
-    /// Sends no further request for any part of an item.
+    /// Lets later items follow an abandoned one, if that has been delivered.
+    pub(super) fn pass_delivered_failure(&mut self) {
+        if self.failed_item.is_some() {
+            let abandoned = self.entries.iter().find(|entry| entry.is_abandoned);
+            self.failed_item = abandoned.map(|entry| entry.key.item);
+        }
+    }
+
+    /// Sends no further request for any part of an item, or for a later one.
     pub(super) fn abandon(&mut self, item: ItemIndex) {
+        self.failed_item = Some(self.failed_item.map_or(item, |failed| failed.min(item)));
         let entries = self.entries.iter_mut();
         for entry in entries.filter(|entry| entry.key.item == item) {
             entry.is_abandoned = true;
@@ -170,7 +182,13 @@ impl Queue {
 
     /// Makes an entry wait for another request with the same method.
     pub(super) fn requeue(&mut self, key: Key, failures: u32) {
-        self.set_state(key, State::Waiting);
+        // Another attachment of the item may have failed meanwhile.
+        let state = if self[key].is_abandoned {
+            State::Finished
+        } else {
+            State::Waiting
+        };
+        self.set_state(key, state);
         self.entry_mut(key).failures = failures;
     }
 

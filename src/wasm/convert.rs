@@ -25,6 +25,7 @@ pub(super) fn config_from_js(settings: &JobSettings) -> Result<JobConfig, JsErro
         "attachment" => Kind::Attachment(limits_from_js(settings.unchecked_ref())),
         "write" => Kind::Write(priority_from_js(settings.unchecked_ref())),
         "postOnce" => Kind::PostOnce,
+        "single" => Kind::Single,
         name => return Err(unknown_name("kind of job", name)),
     };
     Ok(JobConfig {
@@ -38,6 +39,7 @@ fn read_settings_from_js(settings: &host::ReadSettings) -> ReadSettings {
     ReadSettings {
         limits: limits_from_js(settings.unchecked_ref()),
         reported_doc_bytes: settings.reported_doc_bytes().map(to_bytes),
+        max_docs: settings.max_docs(),
         is_couchdb: settings.is_couchdb(),
         allows_multipart: settings.allows_multipart(),
         streams_responses: settings.streams_responses(),
@@ -79,6 +81,7 @@ pub(super) fn failure_from_js(failure: JsValue) -> Result<Option<Failure>, JsErr
         "serverError" => ErrorClass::ServerError,
         "rejected" => ErrorClass::Rejected,
         "unsupported" => ErrorClass::Unsupported,
+        "expiredToken" => ErrorClass::ExpiredToken,
         "permanent" => ErrorClass::Permanent,
         // An `unknown` error has neither a status nor a code, and may be temporary.
         "invalidResponse" | "unknown" => ErrorClass::InvalidResponse,
@@ -107,7 +110,6 @@ pub(super) fn health_from_js(health: &JsValue) -> Result<Health, JsError> {
 pub(super) fn lookup_from_js(name: &str) -> Result<Lookup, JsError> {
     match name {
         "preflight" => Ok(Lookup::Preflight),
-        "missingRevisions" => Ok(Lookup::MissingRevisions),
         "uploadBases" => Ok(Lookup::UploadBases),
         "attachmentEncodings" => Ok(Lookup::AttachmentEncodings),
         "attachmentData" => Ok(Lookup::AttachmentData),

@@ -50,6 +50,7 @@ js_properties! {
         allows_multipart as allowsMultipart: bool as "boolean";
         streams_responses as streamsResponses: bool as "boolean";
         streams_results as streamsResults: bool as "boolean";
+        max_docs as maxDocs: Option<u32> as "number | undefined";
         max_failures as maxFailures: Option<u32> as "number | undefined";
     }
 }
@@ -95,7 +96,7 @@ js_properties! {
     interface HostFailure {
         error_class as errorClass: String as "'network' | 'timeout' | 'invalidResponse' \
             | 'invalidPart' | 'throttled' | 'tooLarge' | 'gatewayError' | 'serverError' \
-            | 'rejected' | 'unsupported' | 'permanent' | 'unknown'";
+            | 'rejected' | 'unsupported' | 'expiredToken' | 'permanent' | 'unknown'";
         status as status: Option<u16> as "number | undefined";
         retry_after_ms as retryAfterMs: Option<f64> as "number | undefined";
         has_next_attempt as hasNextAttempt: bool as "boolean";

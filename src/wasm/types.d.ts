@@ -7,7 +7,8 @@ export type JobKind =
   | ({ kind: 'read' } & JobPriority & DownloadLimits & ReadSettings)
   | ({ kind: 'attachment' } & JobPriority & DownloadLimits)
   | ({ kind: 'write' } & JobPriority)
-  | { kind: 'postOnce' };
+  | { kind: 'postOnce' }
+  | { kind: 'single' };
 
 /** An endpoint with its parameters. `Method` in src/request.rs documents them. */
 export type RequestMethod =
@@ -19,11 +20,12 @@ export type RequestMethod =
   | 'inlineAttachments'
   | 'attachment'
   | 'write'
-  | 'postOnce';
+  | 'postOnce'
+  | 'single';
 
 /** The purpose of a read that the host needs. `Lookup` in src/request.rs documents them. */
 export type Lookup =
-  'preflight' | 'missingRevisions' | 'uploadBases' | 'attachmentEncodings' | 'attachmentData';
+  'preflight' | 'uploadBases' | 'attachmentEncodings' | 'attachmentData';
 
 /** A request that the engine has planned. `Request` in src/request.rs documents it. */
 export interface RequestPlan {

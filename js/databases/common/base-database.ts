@@ -1,7 +1,6 @@
 // What the implementations have in common. The interfaces in js/databases/ document the members.
 import type { Log } from '../../core/log.js';
 import type { Liveness } from '../../http/liveness.js';
-import { withRetries } from '../../http/retry.js';
 import type { MethodName } from '../../pouchdb-internals/builtin-code.js';
 import type { ArgsOf, Method, PouchInstance } from '../../pouchdb-internals/members.js';
 import {
@@ -10,14 +9,14 @@ import {
   isWrapped,
   withWrappers,
 } from '../../pouchdb-internals/wrappers.js';
-import { isEmptyDatabase, purgeCountOf } from '../../protocol/database-info.js';
+import { isEmptyDatabase } from '../../protocol/database-info.js';
 import { type DiffFunction, missingInFeedOrder } from '../../protocol/diff-result.js';
 import { toRevsDiffRequest } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
 import type { DatabaseInfo, RevsDiff, RevsDiffRequest, Seq } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
 import { getProperty } from '../../util/guards.js';
-import type { DatabaseRetryOptions } from '../database.js';
+import type { RepeatOptions } from '../database.js';
 
 export abstract class BaseDatabase {
   readonly pouch: PouchInstance;
@@ -83,8 +82,8 @@ export abstract class BaseDatabase {
     return withWrappers(this.pouch, 'bulkDocs', implementation, isReplicatedWrite);
   }
 
-  withCheckpointRetries<T>(task: () => Promise<T>, _options: DatabaseRetryOptions): Promise<T> {
-    return task();
+  withRepeats<T>(request: () => Promise<T>, _options: RepeatOptions): Promise<T> {
+    return request();
   }
 }
 
@@ -92,8 +91,6 @@ export abstract class BaseRemoteDatabase extends BaseDatabase {
   readonly isRemote = true;
   abstract readonly liveness: Liveness;
   #quorumMissCount = 0;
-  #initialPurgeCount: number | undefined;
-  #latestPurgeCount: number | undefined;
 
   get quorumMissCount(): number {
     return this.#quorumMissCount;
@@ -101,34 +98,6 @@ export abstract class BaseRemoteDatabase extends BaseDatabase {
 
   protected recordStatus(status: number): void {
     if (status === 202) this.#quorumMissCount += 1;
-  }
-
-  get failureCount(): number {
-    return this.liveness.failureCount;
-  }
-
-  withRetries<T>(
-    request: (isRetry: boolean) => Promise<T>,
-    options: DatabaseRetryOptions,
-  ): Promise<T> {
-    return withRetries(request, { ...options, log: this.log, liveness: this.liveness });
-  }
-
-  get mayHavePurges(): boolean {
-    return this.#latestPurgeCount !== 0;
-  }
-
-  get initialPurgeCount(): number {
-    return this.#initialPurgeCount ?? Infinity;
-  }
-
-  get purgeCount(): number {
-    return this.#latestPurgeCount ?? 0;
-  }
-
-  protected recordPurgeCount(info: DatabaseInfo): void {
-    this.#latestPurgeCount = purgeCountOf(info);
-    this.#initialPurgeCount ??= this.#latestPurgeCount;
   }
 
   assertOpen(): void {

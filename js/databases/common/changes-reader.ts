@@ -2,7 +2,6 @@
 import { WithheldEventsError } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import type { StatsCollector } from '../../core/stats.js';
 import type { ChangesFeed, ChangesResult } from '../../pouchdb-internals/members.js';
 import type { ChangesOptions } from '../../protocol/changes.js';
 import type { Change, FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
@@ -13,12 +12,10 @@ import {
   onAbort,
   throwIfAborted,
 } from '../../util/async.js';
+import type { RequestObservers } from './write.js';
 
 /** Rows of the first page from a server. It is small, because nothing else can start before it. */
 export const FIRST_PAGE_ROWS = 1_000;
-
-/** A local live feed lists a stored change well within this time, unless a filter excludes it. */
-export const MAX_LISTING_DELAY_MS = 250;
 
 /** Rows of later pages. They are large, because each one costs a round trip. */
 export const MAX_PAGE_ROWS = 4_000;
@@ -33,16 +30,16 @@ const BUILTIN_BATCHES_AHEAD = 10;
 const BUILTIN_BATCH_MS = 2_000;
 
 export interface Interruption {
-  /** A request got no response, or a 5xx status. */
-  wasOutage: boolean;
+  /** Set if a request got no response, or a 5xx status. */
+  outageError: unknown;
 }
 
 /** How the owner of a feed takes part in reading it. A reader ignores what does not apply to it. */
 export interface FeedControls {
-  /** Is called as soon as the source has named a position, even if its page has to wait. */
-  onPosition?: (seq: Seq) => void;
   /** Is called when a live feed resumes waiting for changes after a failed or aborted request. */
   onReconnect?: (interruption: Interruption) => void;
+  /** Readers with the same key continue with the page size that failures have left. */
+  sizerKey?: object;
   /** Until this is accepted, the reader sends only one request, and does not retry it. */
   login?: FeedLogin;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
@@ -53,7 +50,7 @@ export interface FeedControls {
   };
 }
 
-export interface FeedOptions extends FeedControls {
+export interface FeedOptions extends FeedControls, RequestObservers {
   changesOptions: ChangesOptions;
   since: Seq;
   /** The app's `batch_size`, if it has set one. */
@@ -77,7 +74,6 @@ export interface FeedOptions extends FeedControls {
   beforeLivePage?: () => Promise<void>;
   /** See `RowListeners`. The row has not been filtered. */
   onLateRow: (row: RawFeedRow) => void;
-  stats: StatsCollector;
   log: Log;
   signal: AbortSignal;
 }

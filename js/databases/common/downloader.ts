@@ -26,14 +26,12 @@ export type DownloadEvent =
 export interface DownloaderOptions {
   /** While this returns true, the target is not searched for attachments. */
   isTargetEmpty?: () => boolean;
-  /** The app's `batch_size`. The planner chooses its own sizes. */
+  /** The app's `batch_size`. No request has more documents. */
   batchSize?: number;
-  /** Report documents with large files as `deferred`. This and the next two need the planner. */
-  defersFiles?: boolean;
+  /** Report documents with large files as `skipped`. This and the next one need the planner. */
+  skipsFiles?: boolean;
   /** Leave the link to other downloads while there are any. */
   isLowPriority?: boolean;
-  /** Is asked before an attachment's request. If it returns false, the document has no result. */
-  isNeeded?: (id: string, digests: (string | undefined)[]) => boolean;
   /**
    * No feed will report later edits, so the planner always reads with `latest=true`. That works with
    * any server, so it is not identified, and only its response shows whether it supports multipart.
@@ -93,7 +91,7 @@ export interface FetchJob {
 
 /**
  * The outcome for the next few documents, in the order in which they were queued. A job delivers all
- * leaves of a document in one result, or none of them if one is missing, failed or deferred.
+ * leaves of a document in one result, or none of them if one is missing, failed or skipped.
  */
 export interface FetchResult {
   /**
@@ -114,7 +112,7 @@ export type Undelivered =
   /** It could not be fetched although the source responds. */
   | { reason: 'failed'; revision: RevisionRef; error: Error }
   /** It was left for later, because its document has large files. */
-  | ({ reason: 'deferred' } & LackingFiles);
+  | ({ reason: 'skipped' } & LackingFiles);
 
 export function mergeResults(results: FetchResult[]): FetchResult {
   return {
@@ -123,7 +121,7 @@ export function mergeResults(results: FetchResult[]): FetchResult {
   };
 }
 
-/** Removes the leaves of each document of which another leaf has to wait. */
+/** Removes the leaves of each document of which another leaf is not delivered. */
 export function withWholeDocuments(result: FetchResult): FetchResult {
   const waiting = result.undelivered.filter(({ reason }) => reason !== 'omitted');
   if (waiting.length === 0) return result;

@@ -2,19 +2,27 @@
 import { isDenial } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import type { StatsCollector } from '../../core/stats.js';
+import type { RequestFailures } from '../../http/request-failures.js';
 import type { Bytes } from '../../platform/binary.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
 import { toErrorResult } from '../../protocol/bulk-docs.js';
 import { groupLeaves, revisionOf } from '../../protocol/revisions.js';
 import type { BulkDocsResult, Doc, RevisionRef, WholeDocument } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
+import type { WriteGroups } from './write-groups.js';
+
+/** What is told of the requests of one direction. */
+export interface RequestObservers {
+  stats: StatsCollector;
+  /** Absent outside of a replication. */
+  failures?: RequestFailures | undefined;
+}
 
 /** The settings of one direction of a replication. */
-export interface TransferSettings {
+export interface TransferSettings extends RequestObservers {
   /** The app's options. `batch_size` and `batches_limit` are positive integers, if set. */
   options: ReplicateOptions;
   pluginOptions: Options;
-  stats: StatsCollector;
   log: Log;
 }
 
@@ -34,8 +42,7 @@ export type SendUpload = (request: UploadRequest) => Promise<BulkDocsResult[]>;
 
 export interface WriteRequest {
   docs: Doc[];
-  /** See `TallyOptions`. */
-  deletionIds?: ReadonlySet<string>;
+  groups: WriteGroups;
   signal: AbortSignal;
   /** Returns what sends the requests of the planned route, in place of `send`. */
   wrapUpload?: (send: SendUpload) => SendUpload;
@@ -49,6 +56,9 @@ export interface WriteRequest {
   readAncestor?: (revision: RevisionRef) => Promise<Doc | undefined>;
 }
 
+/** What it takes to find out which attachments the target has. */
+export type LookupRequest = Pick<WriteRequest, 'docs' | 'signal' | 'readAncestor'>;
+
 export interface WriteResult {
   /** The documents that the target has written or rejected. */
   docs: Doc[];
@@ -56,53 +66,37 @@ export interface WriteResult {
   results: BulkDocsResult[];
   /** If set, the write has ended early, and `docs` may be incomplete. */
   fatalError: unknown;
-  samples: Sample[];
   /** Revisions that were rejected, but that the target turned out to have already. */
   present?: RevisionRef[];
 }
 
-/** Writes the unsent documents of a tally. Rejects if that ends early. */
+/** Writes the documents of a tally in order, until one fails. Rejects after any other failure. */
 export type WriteFunction = (tally: WriteTally, request: WriteRequest) => Promise<void>;
 
-/** A revision that a server is known to have had. Checkpoints use samples to detect a restore. */
-export interface Sample extends RevisionRef {
-  /** The server's `failureCount` before it was uploaded. Absent if it needed no upload. */
-  failuresBeforeUpload?: number;
-}
-
-export interface TallyOptions {
-  /** These documents are sent last, and not at all once another one has failed. */
-  deletionIds: ReadonlySet<string> | undefined;
-  /** Receives the documents that each response has confirmed. */
-  onResponse: (writtenDocs: Doc[]) => void;
-  /** Is not called for a denial, or if no document is left to write. */
-  onFirstFailure: ((failure: BulkDocsResult) => void) | undefined;
-}
-
-/**
- * Tracks which documents of one write the target has responded for, and which may be sent next.
- */
+/** Tracks which documents of one write the target has responded for. */
 export class WriteTally {
-  readonly #options: TallyOptions;
+  /** In the order of writing. */
+  readonly documents: WholeDocument[];
+  readonly #groups: WriteGroups;
+  readonly #onResponse: (writtenDocs: Doc[]) => void;
   readonly #unresolved: Set<Doc>;
   readonly #results: BulkDocsResult[] = [];
-  readonly #samples: Sample[] = [];
-  #hasFailure = false;
 
-  constructor(docs: Doc[], options: TallyOptions) {
-    this.#options = options;
-    const deletions = docs.filter((doc) => this.#isDeletion(doc));
-    const others = docs.filter((doc) => !this.#isDeletion(doc));
-    this.#unresolved = new Set([...others, ...deletions]);
-  }
-
-  /** The documents that {@link maySend} allows, in the order of writing. */
-  get unsent(): WholeDocument[] {
-    return groupLeaves(Array.from(this.#unresolved)).filter((leaves) => this.maySend(leaves));
+  /** @param onResponse - Receives the documents that each response has confirmed. */
+  constructor(docs: Doc[], groups: WriteGroups, onResponse: (writtenDocs: Doc[]) => void) {
+    this.documents = groupLeaves(docs);
+    this.#groups = groups;
+    this.#onResponse = onResponse;
+    this.#unresolved = new Set(docs);
   }
 
   get isComplete(): boolean {
     return this.#unresolved.size === 0;
+  }
+
+  /** Whether a document has failed, so that no further one may be sent. A denial is no failure. */
+  get hasFailed(): boolean {
+    return this.#results.some(isFailure);
   }
 
   /** The results in the format of `bulkDocs`. */
@@ -110,36 +104,32 @@ export class WriteTally {
     return [...this.#results];
   }
 
-  /** One accepted revision for each upload. */
-  get samples(): Sample[] {
-    return [...this.#samples];
-  }
-
   isUnresolved(doc: Doc): boolean {
     return this.#unresolved.has(doc);
   }
 
-  /** Ask this right before each request. */
-  maySend([doc]: WholeDocument): boolean {
-    return this.isUnresolved(doc) && !(this.#hasFailure && this.#isDeletion(doc));
+  /**
+   * Returns what to send for the next few of {@link documents}. Removals that wait for a later part
+   * are left out, and those that have waited for this one are added.
+   */
+  async select(part: WholeDocument[]): Promise<WholeDocument[]> {
+    const last = part[part.length - 1];
+    const end = last ? this.documents.indexOf(last) + 1 : 0;
+    const due = this.documents.slice(0, end).filter(([doc]) => this.isUnresolved(doc));
+    const later = this.documents.slice(end).map((leaves) => ({
+      id: leaves[0]._id,
+      mayHaveFiles: leaves.some((doc) => doc._attachments),
+    }));
+    if (later.length === 0) return due;
+    const waitingIds = await this.#groups.findWaiting(due.flat(), later);
+    return due.filter(([doc]) => !waitingIds.has(doc._id));
   }
 
   /** Records the result of a `bulkDocs` call, which lists the documents that were rejected. */
   recordResponse(docs: Doc[], results: BulkDocsResult[]): void {
     this.#resolve(docs, results);
     const rejectedIds = new Set(results.filter(({ error }) => error).map(({ id }) => id));
-    this.#options.onResponse(docs.filter(({ _id }) => !rejectedIds.has(_id)));
-  }
-
-  /**
-   * Like {@link recordResponse}, for a server. It also takes a sample.
-   *
-   * @param failuresBeforeUpload - The server's `failureCount` when the request was sent.
-   */
-  recordUpload(docs: Doc[], rejections: BulkDocsResult[], failuresBeforeUpload: number): void {
-    const accepted = docs.find(({ _id }) => !rejections.some(({ id }) => id === _id));
-    if (accepted) this.#samples.push({ ...revisionOf(accepted), failuresBeforeUpload });
-    this.recordResponse(docs, rejections);
+    this.#onResponse(docs.filter(({ _id }) => !rejectedIds.has(_id)));
   }
 
   /** Records that the request for this single document keeps failing. */
@@ -151,13 +141,10 @@ export class WriteTally {
   #resolve(docs: readonly Doc[], results: BulkDocsResult[]): void {
     for (const doc of docs) this.#unresolved.delete(doc);
     this.#results.push(...results);
-    const failure = results.find((row) => row.error && !isDenial(row));
-    if (!failure || this.#hasFailure) return;
-    this.#hasFailure = true;
-    if (this.unsent.length > 0) this.#options.onFirstFailure?.(failure);
   }
+}
 
-  #isDeletion({ _id }: Doc): boolean {
-    return this.#options.deletionIds?.has(_id) ?? false;
-  }
+/** As in PouchDB, a denied document is reported to the app, and any other error ends the attempt. */
+export function isFailure(result: BulkDocsResult): boolean {
+  return Boolean(result.error) && !isDenial(result);
 }

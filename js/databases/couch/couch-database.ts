@@ -3,12 +3,10 @@
 // it to the connection.
 import { hasStatus, inspectError } from '../../core/errors.js';
 import { RestartRequiredError } from '../../core/restarts.js';
-import type { StatsCollector } from '../../core/stats.js';
 import { globals, isNodeBuild } from '../../platform/environment.js';
 import type { Method } from '../../pouchdb-internals/members.js';
 import { isWrapped, withWrappers } from '../../pouchdb-internals/wrappers.js';
 import { toErrorResult } from '../../protocol/bulk-docs.js';
-import { buildChangesPath, type PageParams } from '../../protocol/changes.js';
 import { skipToSortedRev } from '../../protocol/checkpoint.js';
 import {
   type DiffFunction,
@@ -16,22 +14,19 @@ import {
   parseRevsDiff,
 } from '../../protocol/diff-result.js';
 import { createDictionary, toRevsDiffRequest } from '../../protocol/revisions.js';
-import type {
-  BulkDocsResult,
-  Doc,
-  LackingFiles,
-  NewDoc,
-  RevisionRef,
-  RevsDiff,
-  RevsDiffRequest,
-} from '../../protocol/types.js';
+import type { Doc, LackingFiles, NewDoc, RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
 import { fromCallback, throwIfAborted } from '../../util/async.js';
 import { isRecord } from '../../util/guards.js';
 import { utf8Length } from '../../util/json.js';
 import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
 import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.js';
-import type { TransferSettings, WriteFunction, WriteRequest } from '../common/write.js';
-import type { DatabaseRetryOptions } from '../database.js';
+import type {
+  LookupRequest,
+  RequestObservers,
+  TransferSettings,
+  WriteFunction,
+} from '../common/write.js';
+import type { RepeatOptions } from '../database.js';
 import type { RemoteDatabase } from '../remote-database.js';
 import type { Source } from '../source.js';
 import type { Target } from '../target.js';
@@ -40,8 +35,9 @@ import { CouchChangesReader } from './feed/couch-changes-reader.js';
 import { WrappedChangesReader } from './feed/wrapped-changes-reader.js';
 import { Job, lookUp, postOnce } from './job.js';
 import type { PlannedRequest } from './planned-request.js';
+import { sendWithRepeats } from './repeat.js';
 import { Server } from './server/server.js';
-import { findLargeUploads } from './upload/upload-stubs.js';
+import { fetchLeaves, findLargeUploads } from './upload/upload-stubs.js';
 import { createUploadFunction } from './upload/uploader.js';
 
 const PRIMING = 'Priming the preflight cache';
@@ -49,6 +45,10 @@ const PRIMING = 'Priming the preflight cache';
 const COMPARING = 'Comparing revisions';
 
 export class CouchDatabase extends Server implements Source, Target, RemoteDatabase {
+  override withRepeats<T>(request: () => Promise<T>, options: RepeatOptions): Promise<T> {
+    return sendWithRepeats(this, request, options);
+  }
+
   // As a source
 
   openFeed(options: FeedOptions): ChangesReader {
@@ -67,11 +67,6 @@ export class CouchDatabase extends Server implements Source, Target, RemoteDatab
     };
   }
 
-  readFeedPage(page: PageParams, operation: string): Promise<unknown> {
-    const path = buildChangesPath('style=all_docs', page);
-    return this.requestJson(path, { operation, isOptional: true });
-  }
-
   /** Sends an empty `_bulk_get`, so that a browser has cached its CORS preflight, if it needs one. */
   prepareReads(): void {
     if (isNodeBuild() || !globals.origin || this.liveness.origin === globals.origin) return;
@@ -82,8 +77,8 @@ export class CouchDatabase extends Server implements Source, Target, RemoteDatab
     return new CouchDownloader({ ...context, source: this }, options);
   }
 
-  readFromAllReplicas(docs: RevisionRef[], operation: string): Promise<unknown> {
-    return lookUp(this, 'missingRevisions', docs, { operation });
+  releaseDownloads(): void {
+    this.sharedDownloads.clear();
   }
 
   // As a target
@@ -92,10 +87,10 @@ export class CouchDatabase extends Server implements Source, Target, RemoteDatab
     return this.#postRevsDiff(request);
   }
 
-  override createDiff(stats?: StatsCollector): DiffFunction {
+  override createDiff(observers?: RequestObservers): DiffFunction {
     return async (rows, signal) => {
       const diff: RevsDiff = createDictionary();
-      const failed: BulkDocsResult[] = [];
+      const errors = new Map<string, unknown>();
       const job = new Job<[id: string, revs: string[]]>({
         server: this,
         settings: { kind: 'diff' },
@@ -107,11 +102,17 @@ export class CouchDatabase extends Server implements Source, Target, RemoteDatab
           Object.assign(diff, await this.#postRevsDiff(body, request));
           request.report(request.items);
         },
-        onItemFailure: ([id], error) => failed.push(toErrorResult({ id }, error)),
-        stats,
+        onItemFailure: ([id], error) => errors.set(id, error),
+        stats: observers?.stats,
+        failures: observers?.failures,
         signal,
       });
-      await job.run(Object.entries(toRevsDiffRequest(rows)));
+      // An object would list IDs that are numbers first.
+      const request = toRevsDiffRequest(rows);
+      const ids = new Set(rows.map(({ id }) => id).filter((id) => id in request));
+      const uncompared = await job.run(Array.from(ids, (id) => [id, request[id] ?? []]));
+      for (const [id] of uncompared) delete diff[id];
+      const failed = uncompared.map(([id]) => toErrorResult({ id }, errors.get(id)));
       return { missing: missingInFeedOrder(diff, rows), failed };
     };
   }
@@ -131,8 +132,12 @@ export class CouchDatabase extends Server implements Source, Target, RemoteDatab
     return parseRevsDiff(response, request, { operation: COMPARING, url: this.baseUrl });
   }
 
-  findLargeUploads(request: WriteRequest): Promise<LackingFiles[]> {
+  findLargeUploads(request: LookupRequest): Promise<LackingFiles[]> {
     return findLargeUploads(this, request);
+  }
+
+  readCurrent(ids: string[]): Promise<Doc[]> {
+    return fetchLeaves(ids, this);
   }
 
   createWrite(settings: TransferSettings): WriteFunction {
@@ -182,18 +187,6 @@ export class CouchDatabase extends Server implements Source, Target, RemoteDatab
       if (!this.adapter._put) throw new TypeError('The adapter has no _put method');
       this.adapter._put({ ...doc }, {}, callback);
     });
-  }
-
-  override withCheckpointRetries<T>(
-    task: () => Promise<T>,
-    options: DatabaseRetryOptions,
-  ): Promise<T> {
-    const tryTask = (isRetry: boolean) => {
-      // Whatever its status, this failure would have stopped PouchDB. See feed-guard.ts.
-      if (isRetry) this.liveness.recordInterruption();
-      return task();
-    };
-    return this.withRetries(tryTask, options);
   }
 }
 

@@ -14,7 +14,7 @@ import type {
   ReadSettings,
   RequestPlan,
 } from '../../../pkg/engine.js';
-import { hasPluginCode, InvalidPartError, isWrongPassword } from '../../core/errors.js';
+import { hasPluginCode, hasStatus, InvalidPartError, isWrongPassword } from '../../core/errors.js';
 import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.js';
 import { RestartRequiredError } from '../../core/restarts.js';
 import type { StatsCollector } from '../../core/stats.js';
@@ -22,9 +22,16 @@ import { plannerOf } from '../../engine/planners.js';
 import { onTrap } from '../../engine/trap-guard.js';
 import { MIN_WORK_DELAY_MS } from '../../http/backoff.js';
 import { CutoffError } from '../../http/body.js';
-import { classifyError, hasErrorClass, responseStatusOf } from '../../http/error-classes.js';
-import type { Work, WorkKind } from '../../http/failure-clock.js';
+import {
+  classifyError,
+  hasErrorClass,
+  isThrottled,
+  mayBeOutage,
+  responseStatusOf,
+} from '../../http/error-classes.js';
+import type { RequestFailures, RequestKind } from '../../http/request-failures.js';
 import { retryAfterOf } from '../../http/retry-after.js';
+import { ResponseTooLargeError } from '../../http/size-limits.js';
 import type { RequestBody } from '../../http/types.js';
 import { isNodeBuild } from '../../platform/environment.js';
 import { isWrapped } from '../../pouchdb-internals/wrappers.js';
@@ -43,13 +50,11 @@ const BROWSER_CONNECTIONS = 6;
 
 const BUILTIN_READS: RequestPlan['method'][] = ['readLatest', 'readSingle'];
 
-/** The caller of a `postOnce` retries it, and so times its failures. */
-const WORK_BY_JOB: Record<JobKind['kind'], WorkKind | undefined> = {
+const REQUEST_KIND_BY_JOB: Partial<Record<JobKind['kind'], RequestKind>> = {
   read: 'download',
   attachment: 'download',
   diff: 'diff',
   write: 'upload',
-  postOnce: undefined,
 };
 
 export interface JobOptions<Item> {
@@ -64,7 +69,11 @@ export interface JobOptions<Item> {
   /** The app's `batch_size`. */
   batchSize?: number | undefined;
   /** Counts the retries. */
-  stats?: StatsCollector;
+  stats?: StatsCollector | undefined;
+  failures?: RequestFailures | undefined;
+  /** Only for a `single` request. `RepeatOptions` documents these two. */
+  requestKind?: RequestKind;
+  competesWithUploads?: boolean;
   /** Ends the job. It holds WebAssembly memory until then, or until {@link Job.end} is called. */
   signal: AbortSignal;
 }
@@ -81,7 +90,7 @@ export class Job<Item> {
   readonly #engine: Engine;
   readonly #id: number;
   readonly #controller: AbortController;
-  readonly #work: Work | undefined;
+  readonly #kind: RequestKind | undefined;
   /** The items that are not delivered yet. */
   readonly #entries: Entry<Item>[] = [];
   /** The planner's index of the first entry. */
@@ -90,6 +99,10 @@ export class Job<Item> {
   #error: unknown;
   /** The items of failed requests that PouchDB would have sent too, until they are transferred. */
   readonly #failedItems = new Set<number>();
+  /** A request from before this time does not show that a failure has ended. */
+  #failedAt = -Infinity;
+  /** The items that keep failing on their own. */
+  readonly #abandoned = new Set<Item>();
   /** The requests in flight that the planner has cut off. */
   readonly #cutOffIds = new Set<number>();
   #latestRequest: Promise<unknown> | undefined;
@@ -100,8 +113,7 @@ export class Job<Item> {
     this.#options = options;
     this.#engine = plannerOf(server.pouch);
     this.#controller = createChildController(signal);
-    const workKind = WORK_BY_JOB[settings.kind];
-    this.#work = workKind && { kind: workKind, hasFailedPart: () => this.#failedItems.size > 0 };
+    this.#kind = options.requestKind ?? REQUEST_KIND_BY_JOB[settings.kind];
     const timing = {
       stallTimeoutMs: server.liveness.stallTimeoutMs,
       roundTripMs: server.roundTripMs,
@@ -112,22 +124,26 @@ export class Job<Item> {
     );
     onAbort(this.#controller.signal, () => {
       removeTrapListener();
-      if (this.#work && signal.aborted) server.liveness.clock.abort(this.#work);
-      this.#stopClock();
       this.#delivery.resolve([]);
       this.#engine.close(this.#id);
     });
   }
 
   /**
-   * Requests all of `items`, and ends the job.
+   * Requests `items` up to the first that fails, and ends the job.
    *
+   * @returns The item that has failed, and all later ones.
    * @throws like {@link next}, but only once an upload in flight has been reported.
    */
-  async run(items: readonly Item[]): Promise<void> {
+  async run(items: readonly Item[]): Promise<Item[]> {
     try {
       this.enqueue(items);
-      while (this.#entries.length > 0) await this.next(this.#entries.length, true);
+      while (this.#entries.length > 0) {
+        const delivered = await this.next(this.#entries.length, true);
+        const failed = delivered.find((item) => this.#abandoned.has(item));
+        if (failed !== undefined) return items.slice(items.indexOf(failed));
+      }
+      return [];
     } finally {
       if (this.#options.settings.kind === 'write') await this.#latestRequest;
       this.end();
@@ -156,7 +172,7 @@ export class Job<Item> {
     this.#delivery = createDeferred();
     this.#engine.awaitDelivery(this.#id, maxCount, waitForAll);
     const waiting = createChildController(this.#controller.signal);
-    if (this.#work?.kind === 'download') void server.liveness.watchForSilence(waiting.signal);
+    if (this.#kind === 'download') void server.liveness.watchForSilence(waiting.signal);
     const items = await this.#delivery.promise;
     waiting.abort();
     this.#throwIfEnded();
@@ -191,16 +207,12 @@ export class Job<Item> {
       },
       failItem: (index) => {
         const { item, error } = this.#entryAt(index);
-        this.#failedItems.delete(index);
+        this.#abandoned.add(item);
         onItemFailure?.(item, error);
       },
       deliver: (count) => {
         this.#firstIndex += count;
-        for (const index of this.#failedItems)
-          if (index < this.#firstIndex) this.#failedItems.delete(index);
         this.#delivery.resolve(this.#entries.splice(0, count).map(({ item }) => item));
-        // A job for downloads stays open, although nothing is retried any more.
-        if (this.#entries.length === 0) this.#stopClock();
       },
       fail: (index) => this.end(this.#entryAt(index).error),
     };
@@ -213,7 +225,7 @@ export class Job<Item> {
   }
 
   async #send(plan: RequestPlan, fetch: EngineFetch): Promise<HostFailure | undefined> {
-    const { server, send } = this.#options;
+    const { server, send, failures } = this.#options;
     const { signal } = this.#controller;
     if (signal.aborted) return undefined;
     const entries = plan.items.map((index) => this.#entryAt(index));
@@ -222,12 +234,12 @@ export class Job<Item> {
     const isCutOff = () => this.#cutOffIds.has(plan.id);
     const sentAt = performance.now();
     const onProgress = () => {
-      if (this.#work) server.liveness.clock.recordSuccess(this.#work.kind, sentAt);
+      const hasRecovered = sentAt >= this.#failedAt && this.#failedItems.size === 0;
+      if (this.#kind && hasRecovered) failures?.recordSuccess(this.#kind);
     };
     const request = new PlannedRequest({ ...job, plan, indexes, fetch, isCutOff, onProgress });
     try {
       server.assertUsable();
-      if (this.#work) server.liveness.clock.recordTry(this.#work);
       await send(request);
       for (const index of plan.items) this.#failedItems.delete(index);
       onProgress();
@@ -245,13 +257,16 @@ export class Job<Item> {
   #handleFailure(error: unknown, { method, items }: RequestPlan): void {
     // A password must not be sent again, because CouchDB locks the account after repeated failures.
     if (isWrongPassword(error) || error instanceof RestartRequiredError) this.end(error);
+    if (error instanceof ResponseTooLargeError) this.end(error);
     if (this.#controller.signal.aborted || error instanceof CutoffError) return;
-    const { server, stats, batchSize = 0 } = this.#options;
+    const { server, stats, failures, batchSize = 0 } = this.#options;
     stats?.recordRetry();
     server.log.debug('A request failed', error);
-    // A size limit only shows how to divide the work.
-    if (!this.#work || hasErrorClass(error, 'tooLarge')) return;
-    server.liveness.clock.recordFailure(this.#work, error);
+    // A size limit only shows how to divide the work. A single request may expect its status.
+    const isExpected = method === 'single' && !mayBeOutage(error) && !isThrottled(error);
+    if (!this.#kind || isExpected || hasErrorClass(error, 'tooLarge')) return;
+    this.#failedAt = performance.now();
+    failures?.record(this.#kind, error);
     // A download that breaks may have delivered some of its items.
     const isRefusedRead = BUILTIN_READS.includes(method) && hasErrorClass(error, 'serverError');
     const hasBuiltinSize = items.length <= Math.max(batchSize, BUILTIN_BATCH_SIZE);
@@ -260,12 +275,11 @@ export class Job<Item> {
   }
 
   #describeFailure(error: unknown, keptBytes: number): HostFailure {
-    const { clock } = this.#options.server.liveness;
-    const work = this.#work;
-    const hasNextAttempt = work !== undefined && clock.hasNextAttempt(work);
-    const isLasting = hasNextAttempt && clock.isLasting(work);
+    const { failures } = this.#options;
+    const hasNextAttempt = failures?.retries ?? false;
+    const isLasting = hasNextAttempt && failures?.isLasting(this.#kind);
     return {
-      errorClass: error instanceof InvalidPartError ? 'invalidPart' : classifyError(error),
+      errorClass: this.#classify(error),
       status: responseStatusOf(error),
       retryAfterMs: retryAfterOf(error),
       isFromApp: !hasPluginCode(error),
@@ -276,8 +290,16 @@ export class Job<Item> {
     };
   }
 
-  #stopClock(): void {
-    if (this.#work) this.#options.server.liveness.clock.end(this.#work);
+  #classify(error: unknown): HostFailure['errorClass'] {
+    const { server, competesWithUploads } = this.#options;
+    if (error instanceof InvalidPartError) return 'invalidPart';
+    const isRead = this.#kind !== 'upload' && this.#kind !== 'checkpointWrite';
+    const mayRenewToken = server.transport.usesAppFetch && !server.usesPassword;
+    if (hasStatus(error, 401) && hasPluginCode(error) && isRead && mayRenewToken)
+      return 'expiredToken';
+    const errorClass = classifyError(error);
+    const mayBeConnectionLimit = errorClass === 'rejected' && hasStatus(error, 403);
+    return competesWithUploads && mayBeConnectionLimit ? 'throttled' : errorClass;
   }
 }
 
@@ -295,6 +317,7 @@ export function defaultReadSettings(server: Server): JobPriority & DownloadLimit
   return {
     ...defaultDownloadLimits(),
     reportedDocBytes: undefined,
+    maxDocs: undefined,
     isCouchDB: false,
     allowsMultipart: false,
     streamsResponses: server.transport.streamsResponses,

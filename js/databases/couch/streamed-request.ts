@@ -4,18 +4,18 @@ import { abortedError, badShapeError, type RequestContext } from '../../core/err
 import type { StatsCollector } from '../../core/stats.js';
 import {
   bodyOf,
-  CutoffError,
   parseJsonResponse,
   type ProgressCallback,
   responseError,
   streamText,
 } from '../../http/body.js';
 import { Deadline } from '../../http/deadline.js';
-import { hasErrorClass, isTimeout, markAsNetworkError } from '../../http/error-classes.js';
+import { isTimeout, markAsNetworkError } from '../../http/error-classes.js';
+import { maxBytesWith, ResponseTooLargeError } from '../../http/size-limits.js';
 import { type AdapterInit, type HttpResponse, JSON_HEADERS } from '../../http/types.js';
 import { yieldToEventLoop } from '../../platform/environment.js';
 import { isBulkGetResult } from '../../protocol/bulk-get-results.js';
-import type { BulkGetEntry, BulkGetResult } from '../../protocol/types.js';
+import type { Attachment, BulkGetEntry, BulkGetResult } from '../../protocol/types.js';
 import { isArrayOf } from '../../util/guards.js';
 import type { DownloadEvent } from '../common/downloader.js';
 import type { PlannedRequest } from './planned-request.js';
@@ -31,16 +31,22 @@ export interface DownloadContext {
 /** Send it exactly once. */
 export class StreamedRequest {
   readonly context: RequestContext;
+  /** The size beyond which the response is refused. */
+  readonly maxBodyBytes: number;
   readonly #download: DownloadContext;
   readonly #deadline: Deadline;
   /** Applies until there is a response whose body shows its progress. */
   #graceMs: number;
   #hasEnded = false;
 
-  /** @param operation - What the request is for. Used in error messages. */
-  constructor(operation: string, download: DownloadContext) {
+  /**
+   * @param operation - What the request is for. Used in error messages.
+   * @param stubs - The attachments whose data the response holds.
+   */
+  constructor(operation: string, download: DownloadContext, stubs: Attachment[] = []) {
     const { source, planned } = download;
     this.context = { operation, url: source.baseUrl };
+    this.maxBodyBytes = maxBytesWith(stubs);
     this.#download = download;
     this.#graceMs = source.client.abortGraceMs;
     const { timeoutMs } = planned.plan;
@@ -74,7 +80,9 @@ export class StreamedRequest {
   /** Like {@link send}, for a response that holds a JSON object or array. */
   sendForJson(path: string, init: Partial<AdapterInit>): Promise<Record<string, unknown>> {
     return this.send(path, init, async (response) => {
-      const text = await this.read((onData) => streamText(response, onData));
+      const text = await this.read((onData) =>
+        streamText(response, onData, undefined, this.maxBodyBytes),
+      );
       return parseJsonResponse(response, text, this.context);
     });
   }
@@ -126,11 +134,7 @@ export class StreamedRequest {
 
   /** Closes the connection, so that the unread rest of the response does not occupy it. */
   #failBody(error: unknown): never {
-    const { source, planned } = this.#download;
     this.#deadline.abort();
-    const wasIntended = planned.signal.aborted || error instanceof CutoffError;
-    if (!wasIntended && hasErrorClass(error, 'timeout', 'network'))
-      source.liveness.recordInterruption();
     throw error;
   }
 
@@ -142,7 +146,7 @@ export class StreamedRequest {
       return await this.#deadline.run(step, { timeoutMs, graceMs: this.#graceMs });
     } catch (error) {
       // If the connection breaks while a body is read, the platform's error has no status.
-      if (!isTimeout(error)) markAsNetworkError(error);
+      if (!isTimeout(error) && !(error instanceof ResponseTooLargeError)) markAsNetworkError(error);
       throw error;
     }
   }
@@ -184,7 +188,9 @@ export async function streamResults(
     onPart({ results, byteCount, isLast });
   };
   const earlyResults = { onResults, maxBytes: request.maxResponseBytes, cutsOff: true };
-  const text = await request.read((onData) => streamText(response, onData, earlyResults));
+  const text = await request.read((onData) =>
+    streamText(response, onData, earlyResults, request.maxBodyBytes),
+  );
   const body = parseJsonResponse(response, text, context);
   await yieldToEventLoop();
   onResults(body.error ? undefined : body.results, text.length, true);

@@ -10,7 +10,7 @@ import type { IndexPause } from '../../pouchdb-internals/indexes.js';
 import type { PouchInstance } from '../../pouchdb-internals/members.js';
 import type { BulkDocsResult, Doc, WholeDocument } from '../../protocol/types.js';
 import { throwIfAborted } from '../../util/async.js';
-import { isolateFailures } from '../common/failure-run.js';
+import { runUntilFailure } from '../common/first-failure.js';
 import type { WriteFunction } from '../common/write.js';
 import type { WriteGate } from './write-gate.js';
 
@@ -57,15 +57,18 @@ export function createLocalWrite(
         docsPerCall = Math.min(count, maxDocsPerCall);
       }
     };
-    const run = async (slice: WholeDocument[]) => {
+    const run = async (part: WholeDocument[]) => {
+      const slice = await tally.select(part);
+      if (slice.length === 0 || tally.hasFailed) return;
       await indexPause.wait();
       const write = () => writeSlice(slice);
       await writeGate.run(() => enqueueSlice?.(write) ?? write(), signal);
     };
-    const onFailure = (leaves: WholeDocument, error: unknown) => tally.recordFailure(leaves, error);
-    const queue = tally.unsent;
-    while (queue.length > 0)
-      await isolateFailures(queue.splice(0, docsPerCall), { run, onFailure });
+    const queue = [...tally.documents];
+    while (queue.length > 0 && !tally.hasFailed) {
+      const failure = await runUntilFailure(queue.splice(0, docsPerCall), run);
+      if (failure) tally.recordFailure(failure.item, failure.error);
+    }
   };
 }
 

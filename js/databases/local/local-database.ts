@@ -1,6 +1,7 @@
 // A database on this device. It is only accessed through the methods of its PouchDB instance, with
 // workarounds for the faults of the local adapters.
 import pLimit, { type LimitFunction } from 'p-limit';
+import pMap from 'p-map';
 import { hasStatus } from '../../core/errors.js';
 import type { Log } from '../../core/log.js';
 import { captureZone } from '../../platform/timers.js';
@@ -50,8 +51,8 @@ import { PouchChangesReader } from '../pouch/pouch-changes-reader.js';
 import { PouchDownloader } from '../pouch/pouch-downloader.js';
 import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';
 import type { Source, SourceTrees } from '../source.js';
-import type { Target, TargetTrees } from '../target.js';
-import { CurrentLeaves, type TreeEntry } from './current-leaves.js';
+import type { Target } from '../target.js';
+import { CurrentLeaves, MAX_CONCURRENT_TREE_READS, type TreeEntry } from './current-leaves.js';
 import { createLocalWrite, createSliceQueue } from './local-calls.js';
 import { LocalDiff } from './local-diff.js';
 import { PendingWrites } from './pending-writes.js';
@@ -198,7 +199,7 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     // if the revision is missing.
     const confirmMissing = async (id: string, row: BulkGetRow): Promise<BulkGetRow[]> => {
       if (!row.missing) return [row];
-      const doc = await getIfExists(pouch, { id, rev: row.missing });
+      const doc = await getIfExists(pouch, id, { rev: row.missing, revs: true });
       if (!doc) return [row];
       if (isPlain) return [{ ok: doc }];
       // The app's `bulkGet` may transform the document, or withhold it on purpose.
@@ -222,6 +223,11 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     if (isWrapped(pouch, 'get') || isWrapped(pouch, 'bulkGet')) return undefined;
     const read = this.call(() => pouch.get(id, { rev, revs: true }));
     return read.catch(this.log.ignoreFailureOf('Reading a revision'));
+  }
+
+  async readCurrent(ids: string[]): Promise<Doc[]> {
+    const read = async (id: string) => (await getIfExists(this.pouch, id)) ?? [];
+    return (await pMap(ids, read, { concurrency: MAX_CONCURRENT_TREE_READS })).flat();
   }
 
   waitForFirstQuery(signal: AbortSignal): Promise<void> {
@@ -249,7 +255,7 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     await this.callWrite(() => this.pouch.put(doc), MAX_LOCAL_DOC_IDLE_MS);
   }
 
-  get revisionTrees(): (SourceTrees & TargetTrees) | undefined {
+  get revisionTrees(): SourceTrees | undefined {
     return this.pouch._getRevisionTree === undefined ? undefined : this;
   }
 
@@ -330,9 +336,9 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
   }
 }
 
-async function getIfExists(db: PouchInstance, { id, rev }: RevisionRef): Promise<Doc | undefined> {
+async function getIfExists(db: PouchInstance, id: string, options = {}): Promise<Doc | undefined> {
   try {
-    return await db.get(id, { rev, revs: true });
+    return await db.get(id, options);
   } catch (error) {
     if (!hasStatus(error, 404)) throw error;
     return undefined;

@@ -20,7 +20,6 @@ import {
 } from '../../pouchdb-internals/wrappers.js';
 import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
 import { parseBulkGetResults } from '../../protocol/bulk-get-results.js';
-import type { PageParams } from '../../protocol/changes.js';
 import { parseRevsDiff } from '../../protocol/diff-result.js';
 import { isDesignDocId } from '../../protocol/paths.js';
 import type {
@@ -37,7 +36,6 @@ import {
   fromCallback,
   isCancelled,
   Notifier,
-  onAbort,
   resolveWithin,
   sleep,
   throwIfAborted,
@@ -167,11 +165,8 @@ export class PlainDatabase
     return info?.cluster?.q !== undefined;
   }
 
-  async info(): Promise<DatabaseInfo> {
-    const info = await this.call(() => this.pouch.info());
-    // PouchDB returns the body of an error response too.
-    if (info.update_seq !== undefined) this.recordPurgeCount(info);
-    return info;
+  info(): Promise<DatabaseInfo> {
+    return this.call(() => this.pouch.info());
   }
 
   /** With `skip_setup`, PouchDB's push never sends `GET /db`, so it must not depend on an answer. */
@@ -190,20 +185,8 @@ export class PlainDatabase
     return new PouchChangesReader({ ...options, source: this });
   }
 
-  async readFeedPage(page: PageParams, _operation: string, signal: AbortSignal): Promise<unknown> {
-    const { since, limit, seqInterval } = page;
-    const query = { style: 'all_docs', since, limit, batch_size: limit, seq_interval: seqInterval };
-    const feed = this.pouch.changes(query);
-    const stopListening = onAbort(signal, () => feed.cancel?.());
-    return Promise.resolve(feed).finally(stopListening);
-  }
-
   createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader {
     return new PouchDownloader({ ...context, source: this }, options);
-  }
-
-  readFromAllReplicas(docs: RevisionRef[]): Promise<unknown> {
-    return this.pouch.bulkGet({ docs, revs: true, latest: true });
   }
 
   readRevisions(revisions: RevisionRef[]): Promise<BulkGetResult[]> {
@@ -217,10 +200,10 @@ export class PlainDatabase
 
   createWrite({ options }: TransferSettings): WriteFunction {
     return async (tally, { signal }) => {
-      for (const upload of splitIntoUploads(tally.unsent, options.batch_size)) {
+      for (const upload of splitIntoUploads(tally.documents, options.batch_size)) {
         throwIfAborted(signal);
-        const docs = upload.filter((leaves) => tally.maySend(leaves)).flat();
-        if (docs.length === 0) continue;
+        const docs = (await tally.select(upload)).flat();
+        if (docs.length === 0 || tally.hasFailed) continue;
         if (this.#adapter && this.isUnmodified('bulkDocs'))
           await this.#upload(this.#adapter, docs, tally);
         else tally.recordResponse(docs, await this.#write(prepareBulkDocs(this, docs, options)));
@@ -252,10 +235,9 @@ export class PlainDatabase
   }
 
   async #upload(adapter: PouchInstance, docs: Doc[], tally: WriteTally): Promise<void> {
-    const { failureCount } = this;
     const results = await this.#post(adapter, docs.map(copyForUpload), false);
     const rejections = findRejections(results, docs, this.#contextOf('Writing documents'));
-    tally.recordUpload(docs, rejections, failureCount);
+    tally.recordResponse(docs, rejections);
   }
 
   #post(adapter: PouchInstance, docs: NewDoc[], newEdits: false | undefined): Promise<unknown> {
@@ -275,7 +257,7 @@ export class PlainDatabase
     if (isCancelled(error)) return;
     markAsNetworkError(error);
     if (isThrottled(error)) this.slowDown();
-    if (mayBeOutage(error) || isThrottled(error)) this.liveness.recordInterruption();
+    if (mayBeOutage(error)) this.liveness.recordOutage(error);
     const mayShowPassword = this.#mayBeMisparsed && messageOf(error).includes('://');
     if (mayShowPassword && isRecord(error)) hideMisparsedUrl(error, redactedUrl(this.pouch));
   }

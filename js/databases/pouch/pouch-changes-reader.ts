@@ -19,7 +19,6 @@ import {
   type FeedOptions,
   type FeedPage,
   lateEventWaitMs,
-  MAX_LISTING_DELAY_MS,
   readFeed,
 } from '../common/changes-reader.js';
 import { PageQuery, type QueryResult } from './page-query.js';
@@ -81,10 +80,8 @@ export class PouchChangesReader implements ChangesReader {
     onAbort(options.signal, () => this.#currentFeed?.cancel?.());
   }
 
-  async next(): Promise<FeedPage> {
-    const page = await (this.#phase === 'catchingUp' ? this.#readPage() : this.#waitForChanges());
-    this.#options.onPosition?.(page.lastSeq);
-    return page;
+  next(): Promise<FeedPage> {
+    return this.#phase === 'catchingUp' ? this.#readPage() : this.#waitForChanges();
   }
 
   /** Does nothing, because PouchDB's live feed cannot be asked to check. */
@@ -169,7 +166,6 @@ export class PouchChangesReader implements ChangesReader {
     if (this.#phase === 'caughtUp') void this.#deferAndListen();
     while (true) {
       if (this.#liveChanges.length > 0) await beforeLivePage?.();
-      await this.#waitForRestOfWrite();
       const taken = this.#liveChanges.splice(0, this.#pageRows);
       const last = taken[taken.length - 1];
       if (last) {
@@ -193,18 +189,6 @@ export class PouchChangesReader implements ChangesReader {
     } catch (error) {
       this.#failure = { error };
       this.#updated.notifyAll();
-    }
-  }
-
-  /** The feed reports one write row by row. A deletion must not get a batch before the others. */
-  async #waitForRestOfWrite(): Promise<void> {
-    const { source, signal } = this.#options;
-    if (source.isRemote || !this.#liveChanges.some(({ change }) => change?.deleted)) return;
-    const updateSeq = await source.updateSeq();
-    let previousSeq: Seq | undefined;
-    while (seqNumber(this.#since) < updateSeq && this.#since !== previousSeq) {
-      previousSeq = this.#since;
-      await this.#updated.wait(signal, MAX_LISTING_DELAY_MS);
     }
   }
 

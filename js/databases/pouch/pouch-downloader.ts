@@ -51,7 +51,7 @@ import { RevisionQueue } from './revision-queue.js';
 /** The share of the `maxBufferBytes` option for the attachments of a group of several documents. */
 const BUFFER_SHARE_PER_GROUP = 1 / 2;
 
-/** How often a document may be replaced while its attachments are read. Then it awaits a retry. */
+/** How often a document may be replaced while its attachments are read. Then the attempt ends. */
 const MAX_REFRESHES = 5;
 
 type PouchContext = DownloadContext & { source: PouchSource };

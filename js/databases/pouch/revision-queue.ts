@@ -8,7 +8,7 @@ import { Notifier, throwIfAborted } from '../../util/async.js';
 import { totalJsonLength } from '../../util/json.js';
 import { flatMap } from '../../util/lists.js';
 import { type FetchResult, type RevisionRead, toResult } from '../common/downloader.js';
-import { isolateFailures } from '../common/failure-run.js';
+import { runUntilFailure } from '../common/first-failure.js';
 import { ReadSizer } from '../common/read-sizer.js';
 import type { PouchSource } from './pouch-source.js';
 
@@ -134,13 +134,13 @@ export class RevisionQueue {
     this.#updated.notifyAll();
   }
 
-  /** Returns one outcome for each revision, in order. It only throws if all of them fail. */
+  /** Returns one outcome for each revision, in order. Those behind a failure share its error. */
   async #readLocal(revisions: RevisionRef[]): Promise<RevisionRead[]> {
     const reads: RevisionRead[] = [];
-    await isolateFailures(revisions, {
-      run: async (part) => reads.push(...(await this.#readOnce(part))),
-      onFailure: (revision, error) => reads.push({ revision, outcome: { type: 'error', error } }),
-    });
+    const read = async (part: RevisionRef[]) => reads.push(...(await this.#readOnce(part)));
+    const failure = await runUntilFailure(revisions, read);
+    for (const revision of revisions.slice(reads.length))
+      reads.push({ revision, outcome: { type: 'error', error: failure?.error } });
     return reads;
   }
 

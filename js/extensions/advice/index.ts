@@ -26,7 +26,7 @@ export const advice: Extension = {
     const minChangeCount = Math.max(MIN_BACKLOG_BATCHES * batchSize, BUILTIN_BATCH_SIZE);
     let changeCount = 0;
     return {
-      beforeBatch({ page }) {
+      beforeBatch(page) {
         // Only the batches of a backlog are full.
         changeCount = page.changes.length === batchSize ? changeCount + batchSize : 0;
         if (changeCount < minChangeCount || warnedDirections.has(direction)) return;

@@ -41,7 +41,7 @@ export const compression: Extension = {
 
 /** @param options.isQuiet - Do not repeat the warning that the option has no effect. */
 export function compressionHooksOf(
-  { target, pluginOptions, stats, log }: AttemptView['context'],
+  { target, pluginOptions, stats, failures, log }: AttemptView['context'],
   { isQuiet = false } = {},
 ): Hooks {
   const server = serverOf(target);
@@ -51,7 +51,11 @@ export function compressionHooksOf(
     if (!isQuiet) log.warn('Uploads are not compressed, because a custom fetch may transform them');
     return {};
   }
-  const compressor = new UploadCompressor(target.pouch, target.createDiff(stats), log);
+  const compressor = new UploadCompressor(
+    target.pouch,
+    target.createDiff({ stats, failures }),
+    log,
+  );
   return { wrapUpload: (send) => (request) => compressor.send(request, send) };
 }
 

@@ -14,9 +14,10 @@ import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.j
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { leavesOfAll, revisionOf, withLeaves } from '../../protocol/revisions.js';
 import { seqNumber } from '../../protocol/sequences.js';
-import type { Change, FeedRow, RevisionRef, Seq } from '../../protocol/types.js';
+import type { Change, Doc, FeedRow, RevisionRef, Seq } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import { createChildController } from '../../util/async.js';
+import { getString } from '../../util/guards.js';
 import { selectUnsaved } from './never-pending.js';
 import { deniedRevisions, PushTracker } from './push-tracker.js';
 import type { RemoteState } from './remote-state.js';
@@ -94,6 +95,8 @@ class LeafComparison {
   readonly #pipeline: Pipeline;
   /** `undefined` unless the direction is `push`. */
   readonly #tracker: PushTracker | undefined;
+  /** Becomes false at a document that fails, because no later one may pass it. */
+  #repairs: boolean;
 
   constructor(params: ComparisonParams) {
     const { remoteState, pluginOptions, ids, isConfirmed, onRow, range, repair, signal } = params;
@@ -112,6 +115,7 @@ class LeafComparison {
     };
     const since = range?.from ?? 0;
     this.#params = params;
+    this.#repairs = repair ?? false;
     this.#tracker = isPush ? new PushTracker(remoteState, settings.options, since) : undefined;
     // Without checkpoints, only a missing quorum causes a doubt.
     const ownHooks = { onDoubt: () => this.#tracker?.handleLostQuorum() };
@@ -128,8 +132,6 @@ class LeafComparison {
         onRow?.(row);
         return (ids?.has(row.id) ?? true) && !isConfirmed?.(row);
       },
-      // Revisions that are still missing are reported to `onBatch`.
-      skipsRetries: true,
       feed: { maxTailReads: isPush ? MAX_TAIL_READS : Infinity },
       signal,
     });
@@ -153,7 +155,7 @@ class LeafComparison {
       const found = await this.#compareBatch(batch, changes, canAdvance ? stableSeq : undefined);
       await onBatch?.({ ...found, changes, pending: page.isEnd ? 0 : page.pending });
       if (page.isEnd || lastSeq === range?.to) return { isTruncated: page.isTruncated ?? false };
-      await batch.finish();
+      batch.finish();
     }
   }
 
@@ -162,7 +164,7 @@ class LeafComparison {
     changes: Change[],
     stableSeq: Seq | undefined,
   ): Promise<Pick<ComparedBatch, 'present' | 'missing' | 'withheldIds'>> {
-    const { deniedUpToSeq = 0, repair } = this.#params;
+    const { deniedUpToSeq = 0 } = this.#params;
     const diff = await batch.diff();
     const lacking = new RevisionSet(unconfirmedLeaves(changes, diff));
     const present = leavesOfAll(changes).filter((leaf) => !lacking.has(leaf));
@@ -172,14 +174,29 @@ class LeafComparison {
     const settledIds = idsOf(withheld.filter(({ isGone, wasConfirmed }) => isGone || wasConfirmed));
     const unsettled = changes.filter(({ id }) => !settledIds.has(id));
     await this.#tracker?.recordDiff(unsettled, diff);
-    await this.#tracker?.advance(changes, stableSeq);
+    await this.#tracker?.advance(unsettled, stableSeq, changes);
     if (lacking.isEmpty) return { present, missing: [], withheldIds };
     const passed = changes.filter(({ seq }) => seqNumber(seq) <= deniedUpToSeq);
     await this.#tracker?.recordDenied(unconfirmedLeaves(passed, diff));
-    if (repair) await transferMissing(batch, withheldIds, this.#tracker);
+    if (this.#repairs) await this.#transferMissing(batch, withheldIds);
     const unconfirmed = changes.filter(({ id }) => lacking.hasDocument(id) && !goneIds.has(id));
     const missing = await this.#compareAgain(unconfirmed);
     return { present, missing, withheldIds };
+  }
+
+  async #transferMissing(batch: Batch, withheldIds: Set<string>): Promise<void> {
+    const store = async (fetched: Doc[]) => {
+      const docs = fetched.filter(({ _id }) => !withheldIds.has(_id));
+      if (docs.length === 0) return;
+      const { fatalError, results } = await batch.write(docs);
+      await this.#tracker?.recordDenied(deniedRevisions(docs.map(revisionOf), results));
+      throwIfSet(fatalError);
+    };
+    await batch.transfer(store).catch((error: unknown) => {
+      // Such documents are reported as still missing, and must not end the comparison.
+      if (!isDenial(error) && getString(error, 'id') === undefined) throw error;
+      this.#repairs = false;
+    });
   }
 
   async #findWithheld(changes: Change[], { missing }: DiffResult): Promise<Withheld[]> {
@@ -216,20 +233,4 @@ class LeafComparison {
 
 function idsOf(docs: Withheld[]): Set<string> {
   return new Set(docs.map(({ id }) => id));
-}
-
-function transferMissing(
-  batch: Batch,
-  withheldIds: Set<string>,
-  tracker: PushTracker | undefined,
-): Promise<void> {
-  return batch.transfer(async (fetched) => {
-    const docs = fetched.filter(({ _id }) => !withheldIds.has(_id));
-    if (docs.length === 0) return;
-    const { fatalError, results } = await batch.write(docs);
-    await tracker?.recordDenied(deniedRevisions(docs.map(revisionOf), results));
-    // Rejected documents are reported as still missing, and must not end the comparison.
-    const isRejection = isDenial(fatalError) || results.some((result) => result === fatalError);
-    if (!isRejection) throwIfSet(fatalError);
-  });
 }

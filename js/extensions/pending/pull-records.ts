@@ -22,20 +22,10 @@ export async function recordPullDiff(
 
 /**
  * Call this before documents are written, so that they never count as pending, not even in another
- * tab. But not before they are downloaded: of revisions that never arrive, a restore check only
- * knows the newest. Never rejects.
+ * tab. Never rejects.
  */
 export function recordDownload(state: RemoteState, docs: Doc[]): Promise<void> {
   return recordPulled(state, docs.map(revisionOf), docs.length);
-}
-
-/**
- * Call this whenever the pass has reached the end of the feed. Later, `revs_limit` may have pruned
- * the revisions that it has written, which looks like a failed write. Never rejects.
- */
-export async function confirmWrites(state: RemoteState): Promise<void> {
-  const onError = state.local.log.ignoreFailureOf('Confirming pulled revisions');
-  await state.findUnwritten().catch(onError);
 }
 
 /** @param writeCount - At most this many revisions are written until their documents are stored. */

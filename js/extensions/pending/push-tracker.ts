@@ -3,7 +3,6 @@
 import { isDenial } from '../../core/errors.js';
 import type { WriteResult } from '../../databases/common/write.js';
 import type { RemoteDatabase } from '../../databases/remote-database.js';
-import { confirmLoss } from '../../databases/server-checks.js';
 import type { FeedOptions } from '../../protocol/changes.js';
 import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { isDesignDocId } from '../../protocol/paths.js';
@@ -57,8 +56,8 @@ export class PushTracker {
   #isStale = false;
   /** The upload records from before the pass. They are only kept until the pass has caught up. */
   #earlierRecords: UploadRecordView | undefined;
-  /** The leaves of the current batch that the server has not confirmed. */
-  #unconfirmed = new RevisionSet();
+  /** For each unfinished batch, the leaves that the server has not confirmed. */
+  readonly #unconfirmedByBatch = new WeakMap<Change[], RevisionSet>();
 
   /** @param since - The local sequence at which the pass starts. */
   constructor(remoteState: RemoteState, pushOptions: FeedOptions, since: Seq) {
@@ -75,7 +74,7 @@ export class PushTracker {
 
   /**
    * Loads the existing upload records. Until {@link markCaughtUp} is called, {@link recordDiff}
-   * uses them to detect that the server has lost a revision.
+   * uses them to notice a revision that the server no longer has.
    *
    * @returns Whether they cover all changes before the pass.
    */
@@ -96,16 +95,13 @@ export class PushTracker {
 
   /** Starts a batch by noting which of its leaves the diff did not confirm. */
   async recordDiff(changes: Change[], diff: DiffResult): Promise<void> {
-    this.#unconfirmed = new RevisionSet(unconfirmedLeaves(changes, diff));
+    const unconfirmed = new RevisionSet(unconfirmedLeaves(changes, diff));
+    this.#unconfirmedByBatch.set(changes, unconfirmed);
     const records = this.#earlierRecords;
-    if (!records || this.#unconfirmed.isEmpty) return;
+    if (!records || diff.missing.isEmpty) return;
     const recordedLeaves = flatMap(changes, (change) => leavesOnServer(change, records));
-    const notFound = recordedLeaves.filter((leaf) => this.#unconfirmed.has(leaf));
-    // A push only reads confirmed changes again if its checkpoint is missing or has gone back.
-    const loss = await confirmLoss(this.#remoteState.remote, notFound, { isSuspected: true });
-    if (loss !== 'lost') return;
-    this.#earlierRecords = undefined;
-    await this.#remoteState.discardRecords();
+    const missing = recordedLeaves.filter((leaf) => diff.missing.has(leaf));
+    if (missing.length > 0) await this.#record({ missing });
   }
 
   /** Makes the changes of this pass pending, because a response has missed its quorum. */
@@ -114,8 +110,9 @@ export class PushTracker {
   }
 
   /** Records the server's response to a part of the batch. */
-  async recordWrite({ docs, results, present = [] }: WriteResult): Promise<void> {
-    for (const revision of present) this.#unconfirmed.delete(revision);
+  async recordWrite({ docs, results, present = [] }: WriteResult, batch: Change[]): Promise<void> {
+    const unconfirmed = this.#unconfirmedByBatch.get(batch) ?? new RevisionSet();
+    for (const revision of present) unconfirmed.delete(revision);
     const rejections = results.filter(({ error }) => error);
     // If a wrapper of the target has renamed documents, it is unknown which ones were rejected.
     if (rejections.some(({ id }) => !docs.some(({ _id }) => _id === id))) return;
@@ -125,14 +122,13 @@ export class PushTracker {
     const missing = revisions.filter(
       (revision) => isListedIn(rejections, revision) || dropped.has(revision),
     );
-    for (const revision of revisions) this.#unconfirmed.delete(revision);
-    for (const revision of missing) this.#unconfirmed.add(revision);
+    for (const revision of revisions) unconfirmed.delete(revision);
+    for (const revision of missing) unconfirmed.add(revision);
     const denied = deniedRevisions(missing, results);
     // Store a denial now: the batch may never finish, and an earlier confirmation must not stay
     // valid.
     const denials = denied.map((revision) => ({ ...revision, isDenied: true }));
-    if (missing.length > 0)
-      await this.#record({ missing: [...missing, ...denials] }, this.#position);
+    if (missing.length > 0) await this.#record({ missing: [...missing, ...denials] });
     await this.recordDenied(denied);
   }
 
@@ -140,38 +136,38 @@ export class PushTracker {
   async recordDenied(revisions: RevisionRef[]): Promise<void> {
     const designDocs = revisions.filter(({ id }) => isDesignDocId(id));
     const missing = designDocs.map((revision) => ({ ...revision, isDeniedDesignDoc: true }));
-    if (missing.length > 0) await this.#record({ missing }, this.#position);
+    if (missing.length > 0) await this.#record({ missing });
   }
 
   /**
    * Finishes a batch, or advances past changes that needed no work.
    *
    * @param seq - `undefined` while another tab may still write at earlier sequences.
+   * @param changes - The part of the batch that is finished.
    */
-  async advance(changes: Change[], seq: Seq | undefined): Promise<void> {
-    const unconfirmed = this.#unconfirmed;
-    this.#unconfirmed = new RevisionSet();
+  async advance(batch: Change[], seq: Seq | undefined, changes = batch): Promise<void> {
+    const unconfirmed = this.#unconfirmedByBatch.get(batch) ?? new RevisionSet();
     // While the watermark cannot advance, every push reads the same rows. Store their hashes once.
     const records = seq === undefined ? this.#earlierRecords : undefined;
     const isRecorded = (change: Change) =>
       records !== undefined && leavesOnServer(change, records).length === change.leaves.length;
     const newChanges = changes.filter((change) => !isRecorded(change));
-    const position = seq === undefined ? this.#position : seqNumber(seq);
+    const position = seq === undefined ? undefined : seqNumber(seq);
     const missing = unconfirmed.list();
     await this.#record({ ...presentLeaves(newChanges, unconfirmed), missing }, position);
   }
 
   /** Records that the server now has all leaves of these finished changes, except `missing`. */
   async recordPresent(changes: Change[], missing: RevisionRef[]): Promise<void> {
-    await this.#record(presentLeaves(changes, new RevisionSet(missing)), this.#position);
+    await this.#record(presentLeaves(changes, new RevisionSet(missing)));
   }
 
-  async #record(update: RecordUpdate, newPosition: number): Promise<void> {
+  async #record(update: RecordUpdate, newPosition?: number): Promise<void> {
     const recordStore = await this.#remoteState.recordStore();
     if (this.#isStale) return;
-    const range = { from: this.#position, to: newPosition };
+    const range = { from: this.#position, to: newPosition ?? this.#position };
     await recordStore.record({ ...update, scope: this.#scope, range });
-    this.#position = newPosition;
+    this.#position = newPosition ?? this.#position;
   }
 }
 

@@ -25,7 +25,6 @@ import { MissingPages, serializeList } from './missing-pages.js';
 import { emitRecordsChange } from './record-events.js';
 import {
   addHashes,
-  addLastPulled,
   addMissing,
   advanceWatermark,
   clearRecords,
@@ -33,7 +32,6 @@ import {
   createRandomId,
   discardAfter,
   dropOldestChunks,
-  markWritten,
   nextChunkNumber,
   parseUploadRecords,
   removeMissing,
@@ -135,7 +133,6 @@ export class UploadRecordStore {
         advanceWatermark(state, scope, range.to);
       }
 
-      if (update.isPulled) addLastPulled(state, present);
       if (presentSeq !== undefined && (presentSeq > previousWatermark || wasListedAsMissing)) {
         await this.#addHashes(state, present, presentSeq);
       }
@@ -153,20 +150,6 @@ export class UploadRecordStore {
     return this.#update((state) => {
       if (state.epoch === epoch) advanceWatermark(state, scope, seq);
     });
-  }
-
-  /**
-   * Records which of the last pulled revisions were written, and returns the others.
-   *
-   * @throws if the local database cannot be read.
-   */
-  async confirmWrites(): Promise<RevisionRef[]> {
-    const { lastPulled } = await this.read();
-    const unconfirmed = lastPulled.filter(({ isWritten }) => !isWritten);
-    const trees = await Promise.all(unconfirmed.map(({ id }) => this.#local.readRevisionTree(id)));
-    const written = unconfirmed.filter(({ rev }, index) => trees[index]?.has(rev));
-    if (written.length > 0) await this.#update((state) => markWritten(state, written));
-    return unconfirmed.filter((revision) => !written.includes(revision));
   }
 
   /**

@@ -2,7 +2,6 @@
 //
 // An operation assigns new values to the fields of a state, and never changes a value in place. A
 // shallow copy is therefore enough to keep the previous state.
-import { RevisionSet } from '../../protocol/revision-set.js';
 import { hashRevision } from '../../protocol/revisions.js';
 import { isDocIdsScope, UNFILTERED_SCOPE } from '../../protocol/scope.js';
 import type { RevisionRef } from '../../protocol/types.js';
@@ -35,14 +34,6 @@ const MAX_MISSING_REVISIONS = 100_000;
  */
 const MAX_FILTERED_WATERMARKS = 20;
 
-/** The number of revisions in `lastPulled`. A restore loses the newest, so a few reveal it. */
-const MAX_LAST_PULLED = 20;
-
-export interface PulledRevision extends RevisionRef {
-  /** The local database has had the revision. It may have pruned it since. */
-  isWritten?: boolean;
-}
-
 /** The contents of the records document. Its field names are stored, so they must not change. */
 export interface UploadRecords {
   /**
@@ -58,11 +49,6 @@ export interface UploadRecords {
   hashes: number[];
   /** The watermark at which `hashes` can be deleted. */
   hashesSeq: number;
-  /**
-   * The newest pulled revisions, oldest first. If their write has failed, a restore check cannot
-   * find them in the local database, and cannot look up their hashes on the server.
-   */
-  lastPulled: PulledRevision[];
   /** The number of the oldest chunk. */
   firstChunk: number;
   /** For each chunk, the watermark at which it can be deleted. */
@@ -85,7 +71,6 @@ export function createEmptyState(): UploadRecords {
     missingVersion: 0,
     hashes: [],
     hashesSeq: 0,
-    lastPulled: [],
     firstChunk: 0,
     chunkSeqs: [],
     epoch: 0,
@@ -104,7 +89,7 @@ export function parseUploadRecords(
   doc: Record<string, unknown>,
   missing: MissingList,
 ): UploadRecords {
-  const { watermarks, hashes, lastPulled, chunkSeqs } = doc;
+  const { watermarks, hashes, chunkSeqs } = doc;
   const isValid =
     isWatermarkTable(watermarks) && isArrayOf(hashes, isNumber) && isArrayOf(chunkSeqs, isNumber);
   if (!isValid) return createEmptyState();
@@ -114,7 +99,6 @@ export function parseUploadRecords(
     missingVersion: getNumber(doc, 'missingVersion') ?? 0,
     hashes,
     hashesSeq: getNumber(doc, 'hashesSeq') ?? 0,
-    lastPulled: isArrayOf(lastPulled, isRevisionRef) ? lastPulled : [],
     firstChunk: getNumber(doc, 'firstChunk') ?? 0,
     chunkSeqs,
     epoch: getNumber(doc, 'epoch') ?? 0,
@@ -171,17 +155,6 @@ export function addMissing(
   return true;
 }
 
-export function addLastPulled(state: UploadRecords, revisions: RevisionRef[]): void {
-  state.lastPulled = [...state.lastPulled, ...revisions].slice(-MAX_LAST_PULLED);
-}
-
-export function markWritten(state: UploadRecords, revisions: RevisionRef[]): void {
-  const written = new RevisionSet(revisions);
-  state.lastPulled = state.lastPulled.map((revision) =>
-    written.has(revision) ? { ...revision, isWritten: true } : revision,
-  );
-}
-
 /** Moves a watermark forward, and deletes the hashes that are no longer needed. */
 export function advanceWatermark(state: UploadRecords, scope: string, seq: number): void {
   if (seq <= watermarkOf(state, scope)) return;
@@ -207,7 +180,6 @@ export function advanceWatermark(state: UploadRecords, scope: string, seq: numbe
 export function clearRecords(state: UploadRecords, validWatermarks: Record<string, number>): void {
   state.watermarks = validWatermarks;
   state.hashes = [];
-  state.lastPulled = [];
   state.wasDiscarded = true;
   dropOldestChunks(state, state.chunkSeqs.length);
   state.epoch = createRandomId();

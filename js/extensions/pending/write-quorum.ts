@@ -34,7 +34,7 @@ export async function hasWriteQuorum(
 async function probe(database: RemoteDatabase, signal: AbortSignal): Promise<void> {
   const send = () => database.probeQuorum(PROBE_DOCS);
   try {
-    await database.withRetries(send, { kind: 'diff', signal });
+    await database.withRepeats(send, { kind: 'upload', signal });
   } catch (error) {
     if (mayBeOutage(error) || isThrottled(error)) throw error;
   }

@@ -7,21 +7,21 @@ import { seqNumber } from '../../protocol/sequences.js';
 import type { AttemptView } from '../../replication/extension.js';
 import type { ProgressMeter } from './progress-meter.js';
 
-export function createMeterHooks({ context, waiting }: AttemptView, meter: ProgressMeter) {
+export function createMeterHooks({ context }: AttemptView, meter: ProgressMeter) {
   meter.startAttempt();
   return {
     afterStart({ checkpointSeq }) {
       if (checkpointSeq === 0) void reportBacklogSize(context, meter);
     },
-    async beforeBatch({ origin, page }) {
-      if (origin === 'feed') meter.startBatch(page.changes, await countChangesAfter(page, context));
+    async beforeBatch(page) {
+      meter.startBatch(page.changes, await countChangesAfter(page, context));
     },
     afterDiff: (changes, { missing, failed }) => meter.recordDiff(changes, missing, failed),
-    afterAdvance({ changes }) {
-      const ids = changes.map(({ id }) => id);
-      const waitingIds = new Set(ids.filter((id) => waiting.has(id)));
-      meter.finishBatch(ids, waitingIds, waiting.heldDeletionIds());
-    },
+    afterAdvance: ({ changes, skippedIds }) =>
+      meter.finishBatch(
+        changes.map(({ id }) => id),
+        skippedIds,
+      ),
     onEvent(event) {
       if (event.type === 'documentsRead') meter.recordRead(event.count, event.byteCount);
       else if (event.type === 'filesExpected') meter.expectFiles(event.lacking);

@@ -93,7 +93,7 @@ export class ProgressMeter {
     this.#listener = listener;
   }
 
-  /** The changes that were written, found on the target or deferred. */
+  /** The changes that were written, found on the target or skipped. */
   get #processedChanges(): number {
     return this.#changesBeforeBatch + this.#changesInBatch - this.#unwrittenIds.size;
   }
@@ -130,17 +130,14 @@ export class ProgressMeter {
     this.#report();
   }
 
-  /**
-   * @param waitingIds - Those of the batch's documents that are deferred or await a retry.
-   * @param heldIds - The waiting documents that only follow the files of others.
-   */
-  finishBatch(ids: string[], waitingIds: Set<string>, heldIds: Set<string>): void {
+  /** @param skippedIds - Those of the batch's documents that are left to a second pass. */
+  finishBatch(ids: string[], skippedIds: ReadonlySet<string>): void {
     for (const id of ids) {
       this.#unwrittenIds.delete(id);
-      if (!waitingIds.has(id) || heldIds.has(id)) this.#setFiles(id, []);
-      if (waitingIds.has(id)) this.#waitingIds.add(id);
-      if (heldIds.has(id)) this.#heldIds.add(id);
-      else this.#heldIds.delete(id);
+      const isFile = this.#files.get(id)?.some(({ isLarge }) => isLarge);
+      if (!skippedIds.has(id) || !isFile) this.#setFiles(id, []);
+      if (skippedIds.has(id)) this.#waitingIds.add(id);
+      if (skippedIds.has(id) && !isFile) this.#heldIds.add(id);
     }
     const files = Array.from(this.#files.values()).flat();
     const unusedDigests = new Set(this.#arrivedBytes.keys());
@@ -179,7 +176,7 @@ export class ProgressMeter {
   }
 
   expectFiles({ revision: { id, rev }, history, files: added, isLarge }: LackingFiles): void {
-    // A deferred document is read again for its transfer, and is still a file then.
+    // A skipped document is read again for its transfer, and is still a file then.
     if (!isLarge && this.#waitingIds.has(id)) return;
     // It now waits for a file of its own.
     this.#heldIds.delete(id);

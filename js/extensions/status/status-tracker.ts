@@ -16,6 +16,7 @@ import {
   type CallDirection,
   pushOf,
 } from '../../replication/extension.js';
+import { getString } from '../../util/guards.js';
 import { hash } from '../../util/hash.js';
 import { canonicalUrl } from '../../util/url.js';
 import type { RemoteState } from '../pending/remote-state.js';
@@ -52,7 +53,7 @@ interface DirectionStatus {
   readonly meter: ProgressMeter;
   state: State;
   error: Error | null;
-  /** The error of a document that keeps failing. It outlasts the transfer of others. */
+  /** The error of a document that keeps failing. It outlasts the start of the next attempt. */
   documentError?: Error | null;
   /** A failure that is still being retried. It hides `state` and `error`. */
   failing?: Failing;
@@ -175,23 +176,19 @@ export class StatusTracker {
     if (event.type === 'transferring') this.#setState(direction, 'syncing');
     else if (event.type === 'written') this.#onPresent(direction, event.revisions);
     else if (event.type === 'requestsFailing') this.#setFailing(direction, event.error);
-    else if (event.type === 'documentFailing') this.#setDocumentError(direction, event.error);
     else if (event.type === 'handedOver') this.#onBuiltinFallback(direction);
     else if (event.type === 'ended') this.#onEnded(direction, event.outcome);
   }
 
-  #onPresent({ isPush }: DirectionStatus, revisions: RevisionRef[]): void {
-    if (isPush && !this.#hasEnded) this.#counter?.subtract(revisions);
+  #onPresent(direction: DirectionStatus, revisions: RevisionRef[]): void {
+    const failingId = getString(direction.documentError, 'id');
+    if (failingId && revisions.some(({ id }) => id === failingId)) direction.documentError = null;
+    if (direction.isPush && !this.#hasEnded) this.#counter?.subtract(revisions);
   }
 
   #setFailing(direction: DirectionStatus, error: Error | null): void {
     if (!error && !direction.failing) return;
     direction.failing = error ? { state: this.#stateAfter(direction, error), error } : undefined;
-    this.#publish();
-  }
-
-  #setDocumentError(direction: DirectionStatus, error: Error | null): void {
-    direction.documentError = error;
     this.#publish();
   }
 
@@ -236,8 +233,8 @@ export class StatusTracker {
     // causes.
     replication.prependListener('active', () => {
       if (direction.failing) direction.failing.state = undefined;
-      // A live pull also becomes active for changes that the push has just uploaded.
-      const mayBeEcho = !isPush && !direction.usesBuiltin && direction.state === 'up-to-date';
+      // Each direction also becomes active for changes that the other one has just written.
+      const mayBeEcho = !direction.usesBuiltin && direction.state === 'up-to-date';
       if (!mayBeEcho) this.#setState(direction, 'syncing');
     });
     replication.prependListener('paused', (error: Error | undefined) => {
@@ -256,6 +253,7 @@ export class StatusTracker {
 
   #setError(direction: DirectionStatus, error: Error): void {
     direction.failing = undefined;
+    direction.documentError = getString(error, 'id') ? error : null;
     this.#setState(direction, this.#stateAfter(direction, error), error);
     direction.failedAt = performance.now();
   }

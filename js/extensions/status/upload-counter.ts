@@ -274,10 +274,6 @@ export class UploadCounter {
     const { remoteState, isObserved } = this.#options;
     const { push } = remoteState;
     if (!push || version !== this.#version) return false;
-    // Writing the checkpoint checks that the server still has the uploads. If not, the push
-    // restarts. The changes of one write arrive one by one, and should share a checkpoint.
-    const hasReadAllChanges = push.tracker.position >= (await remoteState.local.updateSeq());
-    if (hasReadAllChanges) await push.checkpoints.flushUnconfirmed();
     const isComplete = await this.#repair.run({
       checkpointSeq: seqNumber(push.checkpointSeq),
       pushedSeq: push.tracker.position,

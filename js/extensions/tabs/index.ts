@@ -4,13 +4,13 @@ import { isDenial } from '../../core/errors.js';
 import type { CheckpointControl, Hooks } from '../../pipeline/hooks.js';
 import { globals } from '../../platform/environment.js';
 import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
-import { isLive, type ReplicateOptions } from '../../pouchdb-internals/members.js';
+import { type ReplicateOptions } from '../../pouchdb-internals/members.js';
 import { scopeOf } from '../../protocol/scope.js';
 import type { Seq } from '../../protocol/types.js';
 import type { DirectionName } from '../../replication/emitters.js';
 import type { AttemptView, Call, CallDirection, Extension } from '../../replication/extension.js';
 import type { ServerPair } from '../../replication/server-pair.js';
-import { awaitLater, onAbort } from '../../util/async.js';
+import { onAbort } from '../../util/async.js';
 import { redactedUrl } from '../../util/url.js';
 import { statusTrackerOf } from '../status/index.js';
 import { CatchUpLock } from './catch-up-lock.js';
@@ -40,10 +40,7 @@ export const tabs: Extension = {
   },
 };
 
-function createHooks(
-  { direction, waiting, signal, restart }: AttemptView,
-  lock: CatchUpLock,
-): Hooks {
+function createHooks({ direction, signal, restart }: AttemptView, lock: CatchUpLock): Hooks {
   const name = nameOf(direction);
   let checkpoints: CheckpointControl | undefined;
   onAbort(signal, () => lock.markStopped(name));
@@ -52,7 +49,7 @@ function createHooks(
     afterStart(start) {
       checkpoints = start.checkpoints;
     },
-    async beforeBatch({ page }) {
+    async beforeBatch(page) {
       const isBacklog = name === 'pull' && page.changes.length >= MIN_BACKLOG_CHANGES;
       if (isBacklog && !(await lock.startBacklog())) restart('another tab is catching up');
     },
@@ -65,14 +62,9 @@ function createHooks(
       positions.set(direction, { seq, moveCount: (previous?.moveCount ?? 0) + 1 });
     },
     async afterCatchUp() {
-      if (!checkpoints || !lock.isCatchingUp(name) || waiting.hasDeferred) return;
-      // The edits of a live push must not wait for the lookup of its echoes.
-      const isAwaited = !isLive(direction.options) || !checkpoints.hasEchoes;
-      const finishing = checkpoints.flush({ isAwaited }).then(() => {
-        if (!signal.aborted) lock.markCaughtUp(name);
-      });
-      void awaitLater(finishing);
-      if (isAwaited) await finishing;
+      if (!checkpoints || !lock.isCatchingUp(name)) return;
+      await checkpoints.flush();
+      if (!signal.aborted) lock.markCaughtUp(name);
     },
   };
 }

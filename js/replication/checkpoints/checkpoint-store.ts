@@ -1,7 +1,7 @@
 // Reads and writes the checkpoint document of one database, and remembers its last known state.
 import { hasStatus } from '../../core/errors.js';
 import type { CheckpointDatabase } from '../../databases/checkpoint-database.js';
-import type { RetryOptions } from '../../http/retry.js';
+import type { RequestFailures } from '../../http/request-failures.js';
 import {
   type CheckpointDoc,
   type CheckpointEntry,
@@ -23,6 +23,7 @@ export interface CheckpointStoreOptions {
   database: CheckpointDatabase;
   replicationId: string;
   sessionId: string;
+  failures: RequestFailures;
   /**
    * Ends retries. Requests are still sent after it aborts, so that a final checkpoint is written.
    */
@@ -31,9 +32,20 @@ export interface CheckpointStoreOptions {
   abandoned: AbortSignal;
 }
 
-export interface WriteOptions extends Pick<RetryOptions, 'competesWithUploads'> {
-  /** Receives the stored document before each try, and throws to prevent the write. */
-  check: (stored: CheckpointDoc | undefined) => Promise<void> | void;
+export interface WriteOptions {
+  /** Receives the stored document, and throws to prevent the write. */
+  check: (stored: CheckpointDoc | undefined) => void;
+  /** Is called before each request that writes, and may throw too. */
+  beforePut: () => void;
+  /** See `RepeatOptions`. */
+  competesWithUploads: boolean;
+  /** Leaves out the earlier sessions. */
+  startsHistory: boolean;
+}
+
+interface PeekOptions {
+  onFailure?: (() => void) | undefined;
+  competesWithUploads?: boolean;
 }
 
 export class CheckpointStore {
@@ -44,8 +56,6 @@ export class CheckpointStore {
   #readAt: number | undefined;
   /** Settles with {@link read}, which a first pull does not wait for. */
   #reading: Promise<void> | undefined;
-  #keepsHistory = false;
-  #discardedSessionIds: string[] = [];
 
   constructor(options: CheckpointStoreOptions) {
     this.database = options.database;
@@ -57,27 +67,17 @@ export class CheckpointStore {
     return this.#lastKnown;
   }
 
-  /** Reads the starting point. A write before this call, for `since`, discards the history. */
-  read(onFailure: () => void): Promise<CheckpointDoc | undefined> {
+  /** Reads the starting point. */
+  read(onFailure?: () => void): Promise<CheckpointDoc | undefined> {
     const reading = this.#read(onFailure);
     this.#reading = whenSettled(reading);
     return reading;
   }
 
-  async #read(onFailure: () => void): Promise<CheckpointDoc | undefined> {
-    this.#lastKnown = await this.peek(onFailure);
+  async #read(onFailure?: () => void): Promise<CheckpointDoc | undefined> {
+    this.#lastKnown = await this.peek({ onFailure });
     this.#readAt = performance.now();
-    this.#keepsHistory = true;
     return this.#lastKnown;
-  }
-
-  /**
-   * Makes writes leave out the sessions after this one. Otherwise, a few attempts that end between
-   * their two writes would push the only session that both documents have out of the history.
-   */
-  discardSessionsAfter(shared: CheckpointEntry): void {
-    const sessionIds = entriesOf(this.#lastKnown).map(({ session_id }) => session_id);
-    this.#discardedSessionIds = sessionIds.slice(0, sessionIds.indexOf(shared.session_id));
   }
 
   /** Whether the first write would be based on a document that has been replaced. */
@@ -93,13 +93,19 @@ export class CheckpointStore {
   /**
    * Reads the stored document without changing {@link lastKnown}.
    *
-   * @param onFailure - Is called for each try that fails, and is repeated.
+   * @param options.onFailure - Is called for each try that fails.
    */
-  peek(onFailure?: () => void): Promise<CheckpointDoc | undefined> {
-    const { database, signal } = this.#options;
-    return database.withCheckpointRetries(() => this.#get(), {
+  peek({ onFailure, competesWithUploads }: PeekOptions = {}): Promise<CheckpointDoc | undefined> {
+    const { database, failures, signal } = this.#options;
+    const get = () =>
+      this.#get().catch((error: unknown) => {
+        onFailure?.();
+        throw error;
+      });
+    return database.withRepeats(get, {
       kind: 'checkpointRead',
-      onFailure,
+      failures,
+      competesWithUploads,
       signal,
     });
   }
@@ -116,27 +122,23 @@ export class CheckpointStore {
 
   /**
    * Writes a position. CouchDB accepts any `_rev` for a `_local` document, so a conflict would not
-   * reveal a restore. Each try therefore reads and checks the document first.
+   * reveal a restore. So the document is read and checked first.
    *
    * @returns False if nothing was written because every try ended in a conflict.
    */
-  async write(
-    position: CheckpointPosition,
-    { check, ...retryOptions }: WriteOptions,
-  ): Promise<boolean> {
-    const { database, signal } = this.#options;
-    const tryWrite = async () => {
-      const stored = await this.#getForWrite();
-      await check(stored);
-      await this.#put(stored, position);
-    };
+  async write(position: CheckpointPosition, options: WriteOptions): Promise<boolean> {
+    const { database, failures, signal } = this.#options;
+    const { check, beforePut, competesWithUploads, startsHistory } = options;
     for (let conflicts = 0; conflicts < MAX_WRITE_CONFLICTS; conflicts++) {
+      const stored = await this.#getForWrite({ competesWithUploads });
+      check(stored);
+      const put = async () => {
+        beforePut();
+        await this.#put(stored, position, startsHistory ? [] : entriesOf(stored));
+      };
       try {
-        await database.withCheckpointRetries(tryWrite, {
-          ...retryOptions,
-          kind: 'checkpointWrite',
-          signal,
-        });
+        const kind = 'checkpointWrite';
+        await database.withRepeats(put, { kind, failures, competesWithUploads, signal });
         return true;
       } catch (error) {
         if (!hasStatus(error, 409)) throw error;
@@ -154,7 +156,7 @@ export class CheckpointStore {
     if (!expected) return false;
     const storedEntry = findSession(stored, expected.session_id);
     if (storedEntry && !isEarlier(storedEntry, expected)) return false;
-    return Boolean(expected.writes_ahead) || isEarlier(stored, expected);
+    return isEarlier(stored, expected);
   }
 
   /**
@@ -167,15 +169,15 @@ export class CheckpointStore {
   }
 
   /** Returns the stored document. The first write can reuse the result of {@link read}. */
-  async #getForWrite(): Promise<CheckpointDoc | undefined> {
+  async #getForWrite(options: PeekOptions): Promise<CheckpointDoc | undefined> {
     if (!this.#options.signal.aborted) await this.#reading;
     const readAt = this.#readAt;
     this.#readAt = undefined;
     // Once the replication has ended, the app may delete the database and create it again.
-    if (readAt === undefined || this.#options.signal.aborted) return this.#get();
+    if (readAt === undefined || this.#options.signal.aborted) return this.peek(options);
     // A document that did not exist cannot have been rolled back.
     const isCurrent = !this.#lastKnown || performance.now() - readAt < MAX_RESPONSE_AGE_MS;
-    return isCurrent ? this.#lastKnown : this.#get();
+    return isCurrent ? this.#lastKnown : this.peek(options);
   }
 
   async #get(): Promise<CheckpointDoc | undefined> {
@@ -187,12 +189,13 @@ export class CheckpointStore {
     }
   }
 
-  async #put(stored: CheckpointDoc | undefined, position: CheckpointPosition): Promise<void> {
+  async #put(
+    stored: CheckpointDoc | undefined,
+    position: CheckpointPosition,
+    history: CheckpointEntry[],
+  ): Promise<void> {
     const { replicationId, sessionId, abandoned } = this.#options;
     throwIfAborted(abandoned);
-    const history = entriesOf(this.#keepsHistory ? stored : undefined).filter(
-      ({ session_id }) => !this.#discardedSessionIds.includes(session_id),
-    );
     const doc = withEntry(
       { ...stored, _id: replicationId, history },
       { ...position, session_id: sessionId },

@@ -7,13 +7,13 @@ import { RestartRequiredError } from '../../core/restarts.js';
 import type { CheckpointDatabase } from '../../databases/checkpoint-database.js';
 import type { LocalDatabase } from '../../databases/local/local-database.js';
 import { isLocal, isPlainRemote } from '../../databases/open.js';
-import { isThrottled } from '../../http/error-classes.js';
+import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
+import type { RequestFailures } from '../../http/request-failures.js';
 import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
 import {
   type CheckpointDoc,
   type CheckpointPosition,
-  entriesOf,
   findSharedEntry,
   findSharedSeq,
   isEarlier,
@@ -27,19 +27,16 @@ import {
   throwIfAborted,
   withGracePeriod,
 } from '../../util/async.js';
-import type {
-  Confirmation,
-  UnconfirmedRevisions,
-} from '../known-revisions/unconfirmed-revisions.js';
-import { CheckpointStore } from './checkpoint-store.js';
-import type { FeedGuard } from './feed-guard.js';
+import { CheckpointStore, type WriteOptions } from './checkpoint-store.js';
+import type { OutageGuard } from './outage-guard.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
+import type { RestoreDetector } from './restore-detector.js';
 
 /**
  * The delay of a checkpoint in a backlog, and the minimum time between two. Each costs up to four
  * requests, and a short transfer would have to wait for them before it writes its last one.
  */
-const WRITE_INTERVAL_MS = 1_000;
+export const WRITE_INTERVAL_MS = 1_000;
 
 /** The minimum delay after the backlog. It lets the changes of one write share a checkpoint. */
 const PROMPT_WRITE_DELAY_MS = 200;
@@ -69,9 +66,11 @@ export interface CheckpointerOptions {
   replicationId: string;
   /** PouchDB's `checkpoint` option. */
   mode: ReplicateOptions['checkpoint'];
-  /** What the next checkpoint has to confirm. */
-  unconfirmed: UnconfirmedRevisions;
-  feedGuard: FeedGuard;
+  restoreDetector: RestoreDetector;
+  guard: OutageGuard;
+  failures: RequestFailures;
+  /** Write the first checkpoint at once, because the next failure may prevent a later one. */
+  isPrompt: boolean;
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
   /** Is called if a write or a check in the background fails. */
@@ -97,11 +96,9 @@ export interface StartingPoint {
 interface ScheduledWrite {
   /** A value of `performance.now()`, or {@link FLUSHED}. */
   dueAt: number;
-  /** The replication is waiting for this write. */
-  isAwaited: boolean;
-  /** Receives the new {@link Checkpointer.fingerprint}. */
-  onWritten: ((fingerprint: string | undefined) => void) | undefined;
 }
+
+type WriteSettings = Pick<WriteOptions, 'competesWithUploads'>;
 
 export class Checkpointer {
   readonly #options: CheckpointerOptions;
@@ -109,6 +106,8 @@ export class Checkpointer {
   /** These are `undefined` if the `checkpoint` option excludes the database. */
   readonly #sourceStore: CheckpointStore | undefined;
   readonly #targetStore: CheckpointStore | undefined;
+  /** Is only read. It stands for a server whose checkpoint the option `checkpoint` excludes. */
+  readonly #unusedStore: CheckpointStore | undefined;
   /** The database that other tabs may use too. `undefined` between two servers. */
   readonly #local: LocalDatabase | undefined;
   /** Keeps a late response from having any effect, because another attempt may have started. */
@@ -124,6 +123,8 @@ export class Checkpointer {
    */
   #isOverwriting = false;
   #hasCaughtUp = false;
+  #hasAdvanced = false;
+  #isChecking = false;
 
   #scheduled: ScheduledWrite | undefined;
   readonly #rescheduled = new Notifier();
@@ -135,13 +136,14 @@ export class Checkpointer {
   #pendingWrites: Promise<void> | undefined;
 
   constructor(options: CheckpointerOptions) {
-    const { source, target, replicationId, mode, signal } = options;
+    const { source, target, replicationId, mode, failures, signal } = options;
     const abandoned = this.#abandon.signal;
     const createStore = (database: CheckpointDatabase) =>
       new CheckpointStore({
         database,
         replicationId,
         sessionId: this.#sessionId,
+        failures,
         signal,
         abandoned,
       });
@@ -149,6 +151,9 @@ export class Checkpointer {
     this.#local = [source, target].find(isLocal);
     this.#sourceStore = mode === false || mode === 'target' ? undefined : createStore(source);
     this.#targetStore = mode === false || mode === 'source' ? undefined : createStore(target);
+    const excluded = mode === 'target' ? source : target;
+    const isUnused = (mode === 'source' || mode === 'target') && excluded.isRemote;
+    this.#unusedStore = isUnused ? createStore(excluded) : undefined;
     onAbort(signal, () => this.#writeFinalCheckpoint());
   }
 
@@ -156,9 +161,9 @@ export class Checkpointer {
     return this.#pendingWrites !== undefined;
   }
 
-  /** Whether a checkpoint has yet to look up pulled revisions. */
-  get hasEchoes(): boolean {
-    return this.#options.unconfirmed.hasEchoes;
+  /** Whether a checkpoint was written since the documents were read. */
+  get hasAdvanced(): boolean {
+    return this.#hasAdvanced;
   }
 
   /** Why the last checkpoint of a local source could not be written, if it could not. */
@@ -167,28 +172,16 @@ export class Checkpointer {
   }
 
   /**
-   * Identifies the state of the checkpoint documents. `undefined` if one of them has no session.
-   */
-  get fingerprint(): string | undefined {
-    const docs = this.#lastKnownDocs;
-    const newestEntries = docs.flatMap((doc) => entriesOf(doc).slice(0, 1));
-    if (docs.length === 0 || newestEntries.length < docs.length) return undefined;
-    return JSON.stringify(
-      newestEntries.map((entry) => [entry.session_id, entry.last_seq, entry.writes_ahead]),
-    );
-  }
-
-  /**
    * Reads both documents, and returns where the attempt has to start.
    *
-   * @param onFailure - Is called before a read is retried, even one that is not awaited.
+   * @param onFailure - Is called if a read fails, even one that is not awaited.
    */
-  async read(onFailure: () => void): Promise<StartingPoint> {
+  async read(onFailure?: () => void): Promise<StartingPoint> {
     await waitForFinalCheckpoint(this.#options.replicationId);
     return this.#withLock('shared', () => this.#readDocuments(onFailure));
   }
 
-  async #readDocuments(onFailure: () => void): Promise<StartingPoint> {
+  async #readDocuments(onFailure?: () => void): Promise<StartingPoint> {
     const { source, ownCheckpoint, signal } = this.#options;
     throwIfAborted(signal);
     const sourceRead = this.#sourceStore && awaitLater(this.#sourceStore.read(onFailure));
@@ -203,14 +196,13 @@ export class Checkpointer {
     // every change that was made in the meantime.
     const storedSeq = !sharedSeq || isRelativeSeq(sharedSeq) ? 0 : sharedSeq;
     const sharedEntry = findSharedEntry(sourceDoc, targetDoc);
-    if (sharedEntry && this.#writableSourceStore)
-      this.#targetStore?.discardSessionsAfter(sharedEntry);
     const docs = this.#lastKnownDocs;
     const ownSeq = ownCheckpoint?.findEarlierSeq(storedSeq, docs);
     if (ownSeq === undefined)
       ownCheckpoint?.record((sharedEntry ?? docs[0])?.session_id, storedSeq);
     const since = ownSeq ?? storedSeq;
     this.#position = { last_seq: since };
+    this.#hasAdvanced = false;
     this.#isPositionSaved =
       since !== 0 && [sourceDoc, targetDoc].every((doc) => !doc || doc.last_seq === since);
     const isAhead = (doc: CheckpointDoc | undefined) =>
@@ -224,15 +216,17 @@ export class Checkpointer {
   }
 
   /**
-   * Replaces the stored position with the app's `since`. Call this before {@link read}.
+   * Replaces the stored position with the app's `since`. Call {@link read} again afterwards.
    *
    * @throws {RestartRequiredError} if conflicts prevented the write.
    */
   async overwrite(seq: Seq): Promise<void> {
     if (!this.#isEnabled) return;
     this.#isOverwriting = true;
+    this.#isPositionSaved = false;
     this.save(seq);
     await this.flush();
+    this.#options.guard.check();
     this.#isOverwriting = false;
     if (this.#isPositionSaved) return;
     throw new RestartRequiredError('sinceNotStored', 'there were repeated conflicts');
@@ -241,29 +235,18 @@ export class Checkpointer {
   /** Call this at the end of the feed. From then on, skipped changes get a prompt checkpoint. */
   markCaughtUp(): void {
     this.#hasCaughtUp = true;
-    this.#options.unconfirmed.echoes?.markCaughtUp();
-    this.#options.feedGuard.markCaughtUp();
   }
 
-  /** Schedules a checkpoint at `seq`, up to which every change must be confirmed, or an echo. */
+  /** Schedules a checkpoint at `seq`, up to which every change must be written or denied. */
   save(seq: Seq): void {
-    if (this.#options.signal.aborted) return;
+    const { guard, isPrompt, signal } = this.#options;
+    if (signal.aborted || guard.isInDoubt) return;
     if (seq === this.#position.last_seq && this.#isPositionSaved) return;
     this.#position = { last_seq: seq };
-    // A write that is in doubt restarts the attempt, so all pages until then are read in vain.
-    const isPrompt = this.#hasCaughtUp || this.#options.feedGuard.isInDoubt;
-    const delayMs = isPrompt ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
+    const usualDelayMs = this.#hasCaughtUp ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
+    const delayMs = isPrompt && !this.#hasAdvanced ? 0 : usualDelayMs;
     const dueAt = Math.max(performance.now() + delayMs, this.#lastWriteAt + WRITE_INTERVAL_MS);
     this.#schedule(dueAt);
-  }
-
-  /**
-   * Schedules a change of both documents that keeps `last_seq`, so that a later restore is noticed.
-   */
-  touch(onWritten?: ScheduledWrite['onWritten']): void {
-    const { last_seq, writes_ahead = 0 } = this.#position;
-    this.#position = { last_seq, writes_ahead: writes_ahead + 1 };
-    this.#schedule(performance.now() + WRITE_INTERVAL_MS, onWritten);
   }
 
   /**
@@ -272,41 +255,48 @@ export class Checkpointer {
    * restore even while it is idle.
    */
   checkSource(): void {
-    const sourceStore = this.#sourceStore;
-    const expected = sourceStore?.lastKnown;
-    if (!sourceStore || !expected) return;
-    const { unconfirmed, onError, signal } = this.#options;
-    const check = async (stored: CheckpointDoc | undefined) => {
-      // A write in the meantime has made the same check, and `stored` may be from before it.
-      if (sourceStore.lastKnown === expected && !signal.aborted)
-        await unconfirmed.checkDocument(sourceStore, stored);
-    };
-    sourceStore.peek().then(check).catch(onError);
+    if (this.#isChecking || !this.#isEnabled || !this.#options.source.isRemote) return;
+    this.#isChecking = true;
+    this.#checkSource()
+      .finally(() => (this.#isChecking = false))
+      .catch(this.#options.onError);
+  }
+
+  async #checkSource(): Promise<void> {
+    const { restoreDetector, signal } = this.#options;
+    const store = this.#sourceStore;
+    if (!store) return this.#readUnusedStore();
+    const expected = store.lastKnown;
+    const stored = await store
+      .peek()
+      .catch((error: unknown) => this.#ignoreRefusal(error, expected));
+    // A write in the meantime has made the same check, and `stored` may be from before it.
+    if (store.lastKnown === expected && !signal.aborted) restoreDetector.check(store, stored);
+  }
+
+  /** There is nothing to compare, but the request fails if the server is down. */
+  async #readUnusedStore(): Promise<void> {
+    await this.#unusedStore
+      ?.peek()
+      .catch((error: unknown) => this.#ignoreRefusal(error, undefined));
+  }
+
+  /** PouchDB would not have sent the request, so only an outage matters. */
+  #ignoreRefusal<T>(error: unknown, result: T): T {
+    if (mayBeOutage(error)) throw error;
+    this.#options.failures.recordSuccess('checkpointRead');
+    return result;
   }
 
   /**
    * Writes a scheduled checkpoint now, and waits for it.
    *
-   * @param isAwaited - False if the replication may upload meanwhile.
    * @throws The error of a failed write.
    */
-  async flush({ isAwaited = true } = {}): Promise<void> {
-    if (this.#scheduled) {
-      this.#scheduled.dueAt = FLUSHED;
-      this.#scheduled.isAwaited ||= isAwaited;
-    }
+  async flush(): Promise<void> {
+    if (this.#scheduled) this.#scheduled.dueAt = FLUSHED;
     this.#rescheduled.notifyAll();
     await this.#pendingWrites;
-  }
-
-  /** Like {@link flush}, but only if the target has revisions that no checkpoint covers yet. */
-  async flushUnconfirmed(): Promise<void> {
-    if (!this.#options.unconfirmed.isEmpty) await this.flush();
-  }
-
-  /** Like {@link flush}, but only if there are echoes, and without holding back uploads. */
-  async flushEchoes(): Promise<void> {
-    if (this.hasEchoes) await this.flush({ isAwaited: false });
   }
 
   get #isEnabled(): boolean {
@@ -347,7 +337,7 @@ export class Checkpointer {
       // Either the source has lost its document, or it is read-only. A write shows which, but only
       // once PouchDB has recreated a database that was deleted.
       await this.#options.source.ensureExists?.();
-      await this.#writeSource({ last_seq: 0 });
+      await this.#writeSource({ last_seq: 0 }, { competesWithUploads: false });
     }
     if (!this.#writableSourceStore) return targetDoc.last_seq;
     return sourceDoc && findSharedSeq(sourceDoc, targetDoc);
@@ -372,16 +362,15 @@ export class Checkpointer {
     for (const local of [source, target].filter(isLocal)) void local.pendingWrites.add(write);
   }
 
-  #schedule(dueAt: number, onWritten?: ScheduledWrite['onWritten']): void {
+  #schedule(dueAt: number): void {
     if (!this.#isEnabled) return;
     this.#isPositionSaved = true;
     if (this.#scheduled) {
       this.#scheduled.dueAt = Math.min(this.#scheduled.dueAt, dueAt);
-      this.#scheduled.onWritten = onWritten;
       this.#rescheduled.notifyAll();
       return;
     }
-    const scheduled = { dueAt, onWritten, isAwaited: false };
+    const scheduled = { dueAt };
     this.#scheduled = scheduled;
     const earlierWrites = Promise.all([
       this.#pendingWrites,
@@ -407,26 +396,26 @@ export class Checkpointer {
   }
 
   async #write(scheduled: ScheduledWrite): Promise<void> {
-    const { unconfirmed, ownCheckpoint } = this.#options;
+    const { source, target, restoreDetector, guard, ownCheckpoint } = this.#options;
     this.#scheduled = undefined;
     this.#lastWriteAt = performance.now();
     const position = this.#position;
-    const confirmation = unconfirmed.takeConfirmation();
+    const settings = { competesWithUploads: target.isRemote && scheduled.dueAt !== FLUSHED };
+    guard.check();
     await this.#expireOutdatedReads();
+    if (!this.#hasCaughtUp && !this.#isOverwriting) await this.#readUnusedStore();
 
-    // The target comes first, so that the source's document can only be ahead after a restore.
-    const isTargetWritten = await this.#writeTarget(position, confirmation, scheduled);
-    await confirmation.finish();
-    if (!isTargetWritten) {
-      this.#isPositionSaved = false;
-      return;
-    }
-    await this.#writeSource(position);
+    // The server comes first, so that the local document can only be ahead after a restore.
+    const isPull = source.isRemote && !target.isRemote;
+    if (isPull) await this.#writeSource(position, settings);
+    const isWritten = await this.#writeStore(this.#targetStore, position, settings);
+    if (!isWritten) return;
+    if (!isPull) await this.#writeSource(position, settings);
     throwIfAborted(this.#abandon.signal);
+    this.#hasAdvanced = true;
     ownCheckpoint?.record(this.#sessionId, position.last_seq);
-    scheduled.onWritten?.(this.fingerprint);
     for (const store of [this.#targetStore, this.#sourceStore]) {
-      if (store) await unconfirmed.afterCheckpoint(store);
+      if (store) await restoreDetector.resetIfReadsAreFresh(store);
     }
   }
 
@@ -438,42 +427,26 @@ export class Checkpointer {
     for (const store of stores) store?.expireRead();
   }
 
-  /**
-   * Writes the target's document, and begins the confirmation.
-   *
-   * A replication resumes at the earlier of the two checkpoints. So if a local source keeps one, it
-   * is safe to confirm revisions alongside the write. Otherwise, that has to come first.
-   *
-   * @returns False if conflicts prevented the write.
-   */
-  async #writeTarget(
+  /** Returns false if conflicts prevented the write. */
+  async #writeStore(
+    store: CheckpointStore | undefined,
     position: CheckpointPosition,
-    confirmation: Confirmation,
-    { isAwaited }: ScheduledWrite,
+    settings: WriteSettings,
   ): Promise<boolean> {
-    const targetStore = this.#targetStore;
-    if (!targetStore) return true;
-    const hasLocalCheckpoint = this.#writableSourceStore?.database.isRemote === false;
-    // On the plain route, nothing would retry a write that a proxy rejects as parallel.
-    const mayOverlap = hasLocalCheckpoint && !targetStore.database.needsSequentialRequests;
-    const check = async (stored: CheckpointDoc | undefined) => {
-      await this.#checkWrite(targetStore, stored);
-      await confirmation.begin({ mayOverlap });
-    };
-    return targetStore.write(position, { check, competesWithUploads: !isAwaited });
+    if (!store) return true;
+    const isWritten = await store.write(position, {
+      ...settings,
+      check: (stored) => this.#options.restoreDetector.check(store, stored),
+      beforePut: () => this.#assertMayWrite(),
+      startsHistory: this.#isOverwriting,
+    });
+    this.#isPositionSaved &&= isWritten;
+    return isWritten;
   }
 
-  async #writeSource(position: CheckpointPosition): Promise<void> {
-    const sourceStore = this.#writableSourceStore;
-    if (!sourceStore) return;
-    const check = (stored: CheckpointDoc | undefined) => this.#checkWrite(sourceStore, stored);
-    const confirmFeed = this.#options.feedGuard.prepareConfirmation();
+  async #writeSource(position: CheckpointPosition, settings: WriteSettings): Promise<void> {
     try {
-      if (await sourceStore.write(position, { check })) {
-        confirmFeed();
-      } else {
-        this.#isPositionSaved = false;
-      }
+      await this.#writeStore(this.#writableSourceStore, position, settings);
       this.#localSourceError = undefined;
     } catch (error) {
       this.#handleSourceError(error);
@@ -482,11 +455,13 @@ export class Checkpointer {
 
   /** @throws `error`, unless the replication can continue without the source's checkpoint. */
   #handleSourceError(error: unknown): void {
-    const { source, log } = this.#options;
+    const { source, failures, log } = this.#options;
     const { status = 0 } = inspectError(error);
     if (status >= 400 && status < 500) {
       // As in PouchDB, a client error means that the user may not write to the source.
       this.#isSourceReadOnly = !isThrottled(error);
+      failures.recordSuccess('checkpointRead');
+      failures.recordSuccess('checkpointWrite');
     } else if (source.isRemote || error instanceof RestartRequiredError) {
       throw error;
     } else {
@@ -499,13 +474,12 @@ export class Checkpointer {
   /**
    * @throws {RestartRequiredError} if the new checkpoint could cover changes that were not written.
    */
-  async #checkWrite(store: CheckpointStore, stored: CheckpointDoc | undefined): Promise<void> {
-    const { unconfirmed, feedGuard, signal } = this.#options;
-    await unconfirmed.checkDocument(store, stored);
+  #assertMayWrite(): void {
+    const { guard, signal } = this.#options;
     // The app's `since` must not make later replications skip changes if this one never started.
     if (this.#isOverwriting && signal.aborted) {
       throw new RestartRequiredError('sinceNotStored', 'the replication has ended');
     }
-    feedGuard.check();
+    guard.check();
   }
 }

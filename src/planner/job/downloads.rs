@@ -147,10 +147,9 @@ impl DownloadSelector<'_> {
         let max_bytes = share_bytes
             .min(method_bytes)
             .min(reads::target_response_bytes(self.limits, self.link));
-        let max_docs = self
-            .link
-            .congestion(&self.job.config.kind)
-            .limit_items(MAX_BULK_ATTACHMENT_DOCS);
+        let kind = &self.job.config.kind;
+        let congestion = self.link.congestion(kind);
+        let max_docs = kind.limit_docs(congestion.limit_items(MAX_BULK_ATTACHMENT_DOCS));
 
         let mut batch = Batch::new(first);
         for entry in candidates.take(max_docs).skip(1) {

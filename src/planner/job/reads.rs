@@ -58,7 +58,7 @@ pub(super) fn select(
         link.latency.target_request_duration(),
         job.count_in_flight(Method::is_read),
     ));
-    doc_count = link.congestion(kind).limit_items(doc_count);
+    doc_count = kind.limit_docs(link.congestion(kind).limit_items(doc_count));
     if !settings.streams_responses {
         doc_count = doc_count.min(BUILTIN_BATCH_SIZE);
     }

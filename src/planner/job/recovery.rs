@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::fallback::{avoid_method, requeue_with_fallback};
 use super::state::JobState;
 use crate::error::{ErrorClass, Failure, Health};
-use crate::link::{Link, MAX_FAILED_ITEMS};
+use crate::link::Link;
 use crate::planner::in_flight::InFlight;
 use crate::planner::jitter::Jitter;
 use crate::planner::messages::Command;
@@ -47,8 +47,6 @@ pub(super) struct Recovery {
     retry_at: Option<Timestamp>,
     /// The failed requests that wait for the result of a probe.
     undecided: Vec<(InFlight, Failure)>,
-    /// This job's items that have failed on their own or got an error row since its last success.
-    failed_items: Vec<ItemIndex>,
     failed_request_count: u32,
     /// Since when requests have only timed out.
     silent_since: Option<Timestamp>,
@@ -61,7 +59,6 @@ impl Recovery {
             jitter,
             retry_at: None,
             undecided: Vec::new(),
-            failed_items: Vec::new(),
             failed_request_count: 0,
             silent_since: None,
             fatal_item: None,
@@ -85,7 +82,6 @@ impl Recovery {
 
     /// Call this if the next failure will not be in a row with the earlier ones.
     pub(super) fn reset_counts(&mut self) {
-        self.failed_items.clear();
         self.failed_request_count = 0;
         self.silent_since = None;
     }
@@ -108,7 +104,10 @@ impl Recovery {
         link: &mut Link,
         now: Timestamp,
     ) {
-        self.record_failure(job, &request, failure, link, now);
+        // The link's model only describes requests for documents.
+        if request.method() != Method::Single {
+            self.record_failure(job, &request, failure, link, now);
+        }
         let key = request.pending()[0];
         if failure.kept_bytes >= job.queue[key].kept_bytes + MIN_ADVANCE_BYTES {
             job.queue.resume(key, failure.kept_bytes);
@@ -134,8 +133,10 @@ impl Recovery {
         }
         // Otherwise, each job would find out by itself that the server is still down.
         let is_waiting_for_server = health == Health::Down && self.fatal_item.is_none();
-        if let Some(retry_at) = self.retry_at.filter(|_| is_waiting_for_server) {
-            link.throttle.pause_until(retry_at);
+        if let Some(retry_at) = self.retry_at.filter(|_| is_waiting_for_server)
+            && let Some(throttle) = link.throttle_mut(&job.config.kind)
+        {
+            throttle.pause_until(retry_at);
         }
     }
 
@@ -148,23 +149,17 @@ impl Recovery {
         was_alone: bool,
         now: Timestamp,
     ) {
-        // If every row fails alone too, only a random part is checked, so that the same corrupt
-        // documents cannot use up the checks of every retry.
-        let checks_errors = self.failed_items.len() < MAX_FAILED_ITEMS
-            || self.jitter.draw() < 1.0 / (2 * SPLIT_PARTS) as f64;
         let mut unconfirmed = Vec::new();
         for (key, outcome) in rows {
             let is_error = *outcome == Outcome::Error;
-            let is_first_error = job.queue[*key].failures == 0 && self.failed_items.is_empty();
-            if !was_alone && (checks_errors || !is_error) {
+            if !was_alone {
                 unconfirmed.push(*key);
-            } else if is_error && is_first_error {
+            } else if is_error && job.queue[*key].failures == 0 {
                 self.retry_row(job, *key, now);
             } else {
                 job.queue.set_state(*key, State::Finished);
                 if is_error {
                     job.queue.abandon(key.item);
-                    self.failed_items.push(key.item);
                 }
             }
         }
@@ -205,14 +200,15 @@ impl Recovery {
         if is_upload && congestion.consecutive_failures() > max_undelayed {
             self.delay_until(request.sent_at() + FAILING_REQUEST_INTERVAL);
         }
-        if let Some(cause) = throttle_cause(failure) {
-            let is_retry = job.queue[request.pending()[0]].failures > 0;
-            link.throttle
-                .on_throttled(cause, failure.retry_after, is_retry, now);
-        }
-        // Spacing has not helped for seconds, and would slow down the recovery.
-        if failure.backoff.is_some() {
-            link.throttle.stop_pacing();
+        if let Some(throttle) = link.throttle_mut(&job.config.kind) {
+            if let Some(cause) = throttle_cause(failure) {
+                let is_retry = job.queue[request.pending()[0]].failures > 0;
+                throttle.on_throttled(cause, failure.retry_after, is_retry, now);
+            }
+            // Spacing has not helped for seconds, and would slow down the recovery.
+            if failure.backoff.is_some() {
+                throttle.stop_pacing();
+            }
         }
         if let Some(sizer) = link.upload_size_mut(&job.config.kind) {
             sizer.on_failure(request.upload_sample(now), now);
@@ -271,7 +267,7 @@ impl Recovery {
             Decision::Probe | Decision::Retry => {}
             Decision::Split => split(job, &request, failure, link, now),
             Decision::FallBack => fall_back(job, &request, failure, link, now),
-            Decision::FailItem => self.fail_item(job, first, failure, link, now),
+            Decision::FailItem => fail_item(job, first, failure, link),
             Decision::FailJob => self.fatal_item = self.fatal_item.or(Some(first.item)),
         }
         // The count continues, so that the job ends if the server is really overloaded.
@@ -307,8 +303,7 @@ impl Recovery {
             && self
                 .silent_since
                 .is_some_and(|since| now >= since + max_silence);
-        let is_isolating_item =
-            request.item_count() <= SPLIT_PARTS || !self.failed_items.is_empty();
+        let is_isolating_item = request.item_count() <= SPLIT_PARTS;
         FailedTry {
             failure,
             health,
@@ -322,37 +317,17 @@ impl Recovery {
                 Method::ReadOneReplica | Method::ReadLatest
             ) && !link.methods.has_served_bulk_get(),
             is_silent: has_only_timed_out && !is_isolating_item,
-            follows_failed_item: had_extended_timeout
-                || congestion.failed_items().are_retries_futile(),
+            had_extended_timeout,
         }
     }
+}
 
-    fn fail_item(
-        &mut self,
-        job: &mut JobState,
-        key: Key,
-        failure: Failure,
-        link: &mut Link,
-        now: Timestamp,
-    ) {
-        let congestion = link.congestion_mut(&job.config.kind);
-        if failure.class == ErrorClass::Timeout {
-            congestion.on_item_timeout();
-        }
-        // Several attachments of one revision may be in flight.
-        if !self.failed_items.contains(&key.item) {
-            let failed_items = congestion.failed_items_mut();
-            if failed_items.is_at_limit() {
-                failed_items.end_run();
-                self.fatal_item = Some(key.item);
-                return;
-            }
-            failed_items.on_failure(now);
-            self.failed_items.push(key.item);
-        }
-        job.queue.abandon(key.item);
-        job.commands.push_back(Command::FailItem(key.item));
+fn fail_item(job: &mut JobState, key: Key, failure: Failure, link: &mut Link) {
+    if failure.class == ErrorClass::Timeout {
+        link.congestion_mut(&job.config.kind).on_item_timeout();
     }
+    job.queue.abandon(key.item);
+    job.commands.push_back(Command::FailItem(key.item));
 }
 
 fn split(
@@ -371,7 +346,7 @@ fn split(
     };
     let may_be_oversized = match failure.class {
         ErrorClass::TooLarge | ErrorClass::Timeout => true,
-        ErrorClass::Rejected | ErrorClass::Permanent => false,
+        ErrorClass::Rejected | ErrorClass::ExpiredToken | ErrorClass::Permanent => false,
         _ => !is_small,
     };
     if !may_be_oversized {
@@ -392,7 +367,7 @@ fn fall_back(
 ) {
     let method = request.method();
     let is_rejected = match failure.class {
-        ErrorClass::Permanent | ErrorClass::Unsupported => true,
+        ErrorClass::ExpiredToken | ErrorClass::Permanent | ErrorClass::Unsupported => true,
         ErrorClass::Rejected => method.is_optimization(),
         _ => false,
     };

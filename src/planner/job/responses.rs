@@ -4,6 +4,7 @@ use super::fallback::{avoid_method, requeue_with_fallback};
 use super::reads;
 use super::recovery::Recovery;
 use super::state::JobState;
+use crate::config::Kind;
 use crate::error::{ErrorClass, Failure};
 use crate::link::Link;
 use crate::planner::attachments::choose_method;
@@ -56,10 +57,6 @@ impl ResponseHandler<'_> {
         if found_count > 0 {
             self.recovery.reset_counts();
             self.link.methods.on_served(method);
-            self.link
-                .congestion_mut(&self.job.config.kind)
-                .failed_items_mut()
-                .on_success();
             if method.is_read() {
                 self.link.read_size.on_docs(bytes_per_doc);
             }
@@ -149,8 +146,11 @@ impl ResponseHandler<'_> {
 
     fn record_success(&mut self, request: &InFlight) {
         let kind = &self.job.config.kind;
+        if *kind == Kind::Single {
+            return;
+        }
         let duration = request.elapsed(self.now);
-        self.link.on_success(self.now);
+        self.link.on_success(kind, self.now);
         self.link
             .congestion_mut(kind)
             .on_success(duration < self.job.config.stall_timeout);

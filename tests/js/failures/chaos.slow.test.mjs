@@ -38,7 +38,17 @@ const SEEDS_BY_SITUATION = {
   'an outage meets ten diffs': 1666,
   'the user types beyond a fault, and deletes a note': 383,
   'the user renames a file that a one-shot push has listed': 595,
-  'a lookup fails with only one checkpoint': 464,
+  'the diff of a pulled note fails with only one checkpoint': 353,
+  'a note replaces another at a quota': 134,
+  'deletions precede a photo that is too large': 16,
+  'a note is saved and deleted behind a photo that is too large': 531,
+  'a file moves to a document that is too large': 362,
+  'the download of a renamed file fails': 511,
+  'one call deletes a file and saves its copy': 97,
+  'an outbox is busy throughout a one-shot push': 19,
+  'a firewall answers uploads with a web page': 243,
+  'both sides write during the downtime of a restore': 157,
+  'a restore with downtime meets slow local writes': 166,
 };
 
 for (const [situation, seed] of Object.entries(SEEDS_BY_SITUATION)) {

@@ -108,18 +108,26 @@ test(
   },
 );
 
-test('replaces dead connections after one timeout', TEST_OPTIONS, async (t) => {
+test('neither aborts nor repeats a request while a host starts', TEST_OPTIONS, async (t) => {
   const { couch, url } = await setupServer(t, { docs: 5 });
-  const fault = couch.faults.add({ when: {}, times: Infinity, action: faults.hang() });
+  const signals = [];
+  const hold = HOSTS['holds all requests until it has started']();
+  const before = (entry, signal) => {
+    signals.push(signal);
+    return hold(entry, signal);
+  };
+  couch.faults.add({ when: {}, times: Infinity, action: { name: 'asleep', before } });
   const db = createLocalDb(t, withWasm);
-  const sync = db.sync(url);
+  const pull = db.replicate.from(url);
   await sleep(1_000);
-  fault.remove();
+  const requestCount = signals.length;
 
-  await sleep(21_000);
+  await sleep(START_DURATION_MS - 2_000);
 
-  assert.equal((await db.info()).doc_count, 5);
-  await sync;
+  assert.equal(signals.length, requestCount);
+  assert.ok(signals.every(({ aborted }) => !aborted));
+  assert.equal(pull.fastSync.status.state, 'offline');
+  assert.equal((await pull).docs_written, 5);
 });
 
 test('a live push without `retry` outlasts a host that falls asleep', TEST_OPTIONS, async (t) => {

@@ -235,6 +235,26 @@ test('a live pull that fails midway fetches the remaining documents on retry', a
   assert.equal(new Set(recording.docs).size, 700);
 });
 
+for (const heartbeat of [true, 'true']) {
+  test(`an idle live sync with \`heartbeat: ${JSON.stringify(heartbeat)}\` sends no request`, async (t) => {
+    for (const [variant, PouchDB] of Object.entries(getPouchVariants(9))) {
+      const { couch, database, url } = await setupServer(t, { docs: 10 });
+      const db = createLocalDb(t, PouchDB);
+      const sync = db.sync(url, { live: true, retry: true, heartbeat });
+      t.after(() => sync.cancel());
+      await waitForDocCount(t, db, 10);
+      await sleep(5_000);
+      couch.clearLog();
+
+      await sleep(300_000);
+
+      assert.equal(couch.countRequests(), 0, variant);
+      database.bulkDocs(makeDocs(1, 50));
+      await waitForDocCount(t, db, 11);
+    }
+  });
+}
+
 test('a live pull needs no more requests per change than the built-in replicator', async (t) => {
   const requestCounts = {};
   for (const [variant, PouchDB] of Object.entries(getPouchVariants(9))) {

@@ -39,16 +39,16 @@ const OTHER_DIFFERENCES = {
   'crashes-server': { serverCrashes: 1 },
   fails: { failedCalls: 1 },
   'tells-later': { silentMs: 5100 },
-  'resumes-later': { pushResumeMs: 5600 },
-  'first-document-later': { firstPushMs: 30_000 },
-  'last-document-later': { lastMs: 30_000 },
-  'deletion-later': { deletionMs: 30_000 },
-  'more-requests': { requests: 81 },
-  'more-failed-requests': { failedRequests: 40 },
-  'uploads-more': { uploadedBytes: 70_000 },
-  'downloads-more': { downloadedBytes: 70_000 },
-  'searches-more': { searchedChanges: 2000 },
-  'more-local-operations': { localOperations: 3000 },
+  'resumes-later': { pushResumeMs: 6100 },
+  'first-document-later': { firstPushMs: 47_100 },
+  'last-document-later': { lastMs: 49_100 },
+  'deletion-later': { deletionMs: 47_100 },
+  'more-requests': { requests: 101 },
+  'more-failed-requests': { failedRequests: 41 },
+  'uploads-more': { uploadedBytes: 70_100 },
+  'downloads-more': { downloadedBytes: 70_100 },
+  'searches-more': { searchedChanges: 1201 },
+  'more-local-operations': { localOperations: 2201 },
 };
 
 /**
@@ -73,6 +73,14 @@ for (const [kind, measures] of Object.entries({ ...DATA_DIFFERENCES, ...OTHER_DI
     assert.deepEqual(findViolations(measures), [kind]);
   });
 }
+
+test('accepts twice the time and the costs, but only under a fault', () => {
+  const doubled = { lastMs: 2 * BUILTIN.lastMs, requests: 100 };
+  const withoutFault = { ...doubled, faultMs: undefined };
+
+  assert.deepEqual(findViolations(doubled), []);
+  assert.deepEqual(findViolations(withoutFault), ['last-document-later', 'more-requests']);
+});
 
 test('Retry-After excuses its own duration, and no silence', () => {
   assert.deepEqual(findViolations({ pushResumeMs: 30_000 }, 'maintenance'), []);

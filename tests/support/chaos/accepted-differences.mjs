@@ -9,23 +9,15 @@ const STALL_TIMEOUT_MS = 20_000;
 /** For each direction, two more tries, and a probe or a try on a new connection. */
 const EXTRA_REQUESTS_PER_FAILED_CALL = 6;
 /** Raises the limit to three times PouchDB's bytes, for three tries. */
-const EXTRA_BYTES_FACTOR = 1.5;
+const EXTRA_BYTES_FACTOR = 1;
 /** The status counts the pending uploads when a push starts, is under way, and has caught up. */
 const STATUS_COUNTS = 3;
-/** `RESTORE_SAMPLE_ROWS` in js/extensions/pending/remote-state.ts. */
-const RESTORE_SAMPLE_ROWS = 100;
-
 /** Those of a count that only reads the latest edit. */
 const LOCAL_OPERATIONS_PER_COUNT = 25;
 /** A diff and a lookup of the files for each edit, and an upload and checkpoints for some. */
 const REQUESTS_PER_EDIT = 4;
 /** With their headers. */
 const RESPONSE_BYTES = 500;
-/** The time between two rounds. Each tries two documents with a diff, an upload and a probe. */
-const ROUND_MS = 3000;
-const COSTS_PER_ROUND = { 'more-requests': 6, 'more-failed-requests': 2 };
-/** The size of one row in a diff. */
-const DIFF_ROW_BYTES = 50;
 
 const ARRIVALS = ['first-document-later', 'last-document-later', 'deletion-later'];
 
@@ -87,22 +79,6 @@ export const ACCEPTED_DIFFERENCES = [
   },
   {
     difference:
-      'While requests for documents keep failing, they are divided and retried. That takes more requests, can repeat an upload whose response was lost, and can take longer',
-    reason:
-      'It finds the one document that fails, so that the others can pass. PouchDB sends its batch again, or gives up `_bulk_get` for dozens of parallel GETs',
-    respects: [...ARRIVALS, ...Object.keys(COSTS_PER_ROUND), 'uploads-more'],
-    getAllowance({ scenario: { steps }, respect, builtin }) {
-      if (ARRIVALS.includes(respect)) return steps.find(canBeAvoided)?.durationMs ?? 0;
-      if (respect === 'uploads-more')
-        return steps.some(({ fault }) => fault === 'resetAfter') ? builtin.uploadedBytes : 0;
-      // PouchDB sends fewer requests only because each of its tries takes so long.
-      if (!steps.some(hasPhoto)) return 0;
-      const roundCount = (steps.find(failsUploads)?.durationMs ?? 0) / ROUND_MS;
-      return roundCount * COSTS_PER_ROUND[respect];
-    },
-  },
-  {
-    difference:
       'A call that cannot read its checkpoint has already downloaded documents, which it discards',
     reason: 'Starting from the local checkpoint saves a healthy call two or three round trips',
     respects: Object.keys(BACKLOG_MEASURES),
@@ -112,20 +88,15 @@ export const ACCEPTED_DIFFERENCES = [
     },
   },
   {
-    difference:
-      'Local changes are read more often if the app observes the status, and compared more often if it has only one checkpoint',
-    reason:
-      'Pending uploads have to be counted, and each attempt has to look for a restore. PouchDB does neither',
-    respects: ['more-local-operations', 'uploads-more'],
-    getAllowance({ scenario: { steps }, respect, plugin }) {
-      const samples = steps.some(({ options }) => options?.checkpoint) ? plugin.failedRequests : 0;
-      if (respect === 'uploads-more') return samples * RESTORE_SAMPLE_ROWS * DIFF_ROW_BYTES;
+    difference: 'Local changes are read more often if the app observes the status',
+    reason: 'Pending uploads have to be counted, which PouchDB does not do',
+    respects: ['more-local-operations'],
+    getAllowance({ scenario: { steps } }) {
+      if (!steps.some(({ observesStatus }) => observesStatus)) return 0;
       const imports = steps.filter(({ type, writer }) => type === 'import' && writer !== 'server');
       const changeCount = imports.reduce((sum, { count }) => sum + count, 0);
       const editOperations = countAutosaves(steps) * LOCAL_OPERATIONS_PER_COUNT;
-      const isObserved = steps.some(({ observesStatus }) => observesStatus);
-      const counts = isObserved ? STATUS_COUNTS * changeCount + editOperations : 0;
-      return counts + samples * RESTORE_SAMPLE_ROWS;
+      return STATUS_COUNTS * changeCount + editOperations;
     },
   },
   {
@@ -148,7 +119,7 @@ export const ACCEPTED_DIFFERENCES = [
       const searchMs = plugin.searchedChanges * (deployment.filterMs ?? 0);
       if (first && (first.doc_ids || steps.some(hasServerFilter))) return searchMs;
       if (!filesLast || respect !== 'last-document-later') return 0;
-      // Files and the deletions behind them get a diff of their own.
+      // The second pass reads the feed again, and has a diff of its own.
       return (steps.some(hasServerFilter) ? searchMs : 0) + 2 * deployment.roundTripMs;
     },
   },
@@ -159,21 +130,6 @@ function holdsBeyondTimeout({ apps: [app], steps }) {
   const { options } = steps.findLast(({ type }) => type === 'replicate');
   const timeoutMs = Math.max(app.fastSync.stallTimeout ?? STALL_TIMEOUT_MS, options.timeout ?? 0);
   return steps.some(({ type, durationMs }) => type === 'holdRequests' && durationMs >= timeoutMs);
-}
-
-/** @param {any} step */
-function failsUploads({ type, endpoint, minBytes }) {
-  return type === 'failRequests' && (endpoint === '_bulk_docs' || minBytes > 0);
-}
-
-/**
- * Whether PouchDB gets around a fault: with GETs, or with a diff that finds an upload stored.
- *
- * @param {any} step
- */
-function canBeAvoided({ type, endpoint, direction, fault }) {
-  if (type === 'refuseDocuments') return direction === 'pull';
-  return type === 'failRequests' && (endpoint === '_bulk_get' || fault === 'resetAfter');
 }
 
 /** @param {any} step */

@@ -126,7 +126,7 @@ export class App {
 
   /** Whether the `filesLast` option has an effect. */
   get defersFiles() {
-    return Boolean(this.#config.fastSync?.filesLast) && this.#config.replicator === 'withWasm';
+    return Boolean(this.plugin && this.#config.fastSync?.filesLast) && !this.usesPlainRoute;
   }
 
   get isKilled() {

@@ -3,6 +3,7 @@
 import { FakeCouchDB } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { encodeSeq } from '../../../tools/servers/fake-couchdb/seq.mjs';
 import { sleep } from './runtime.mjs';
+import { QUOTA_PREFIX } from './scenario.mjs';
 
 /** @import { FakeResponse, Request } from '../../../tools/servers/fake-couchdb/http.mjs' */
 /** @import { LogEntry } from '../../../tools/servers/fake-couchdb/request-log.mjs' */
@@ -22,6 +23,7 @@ export class Backend extends FakeCouchDB {
    * @param {boolean} [deployment.isExpressPouchDB] It needs a single shard.
    * @param {number} [deployment.filterMs] The time that a filter takes for each change.
    * @param {boolean} [deployment.buffersFeeds] A proxy only forwards a feed once it has ended.
+   * @param {boolean} [deployment.hasQuota] See `QUOTA_PREFIX`.
    * @param {() => void} onCrash
    */
   constructor(options, deployment, onCrash) {
@@ -36,12 +38,16 @@ export class Backend extends FakeCouchDB {
    * @param {LogEntry} entry
    */
   async handle(request, isTooLarge, entry) {
-    const { isExpressPouchDB, filterMs, buffersFeeds } = this.#deployment;
+    const { isExpressPouchDB, filterMs, buffersFeeds, hasQuota } = this.#deployment;
     const database = this.databases.get(request.segments[0]);
     const searchedBefore = database?.searchedChangeCount;
+    const isChecked = hasQuota && request.segments[1] === '_bulk_docs';
+    const denials = isChecked ? removeDocsOverQuota(database, request) : [];
     let response = isExpressPouchDB
       ? await this.#handleLikeExpressPouchDB(request, entry)
       : await super.handle(request, isTooLarge, entry);
+    if (denials.length > 0 && Array.isArray(response.body))
+      return { ...response, body: [...response.body, ...denials] };
     if (request.segments[1] !== '_changes' || response.status !== 200) return response;
     if (filterMs && request.query.filter)
       response = slowDown(response, (database.searchedChangeCount - searchedBefore) * filterMs);
@@ -84,6 +90,36 @@ export class Backend extends FakeCouchDB {
     const body = { db_name: name, doc_count, update_seq: database.seqs[0], adapter: 'leveldb' };
     return { ...response, body };
   }
+}
+
+/**
+ * Checks the documents of an upload one by one, as a gateway does, and takes those out of the request
+ * that would exceed the quota.
+ *
+ * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
+ * @param {Request} request
+ * @returns {object[]} Their rows in the response.
+ */
+function removeDocsOverQuota(database, request) {
+  const countsForQuota = (/** @type {string} */ id) => id.startsWith(QUOTA_PREFIX);
+  const storedIds = [...database.docs.keys()].filter(countsForQuota);
+  const usedIds = new Set(storedIds.filter((id) => !database.get(id)._deleted));
+  const body = request.jsonObject();
+  const docs = [];
+  const denials = [];
+  for (const doc of body.docs) {
+    const { _id: id, _rev: rev, _deleted: isDeleted } = doc;
+    const needsRoom = countsForQuota(id) && !isDeleted && !usedIds.has(id);
+    if (needsRoom && usedIds.size > 0) {
+      denials.push({ id, rev, error: 'forbidden', reason: 'The quota is used up.' });
+      continue;
+    }
+    if (needsRoom) usedIds.add(id);
+    if (isDeleted) usedIds.delete(id);
+    docs.push(doc);
+  }
+  request.jsonObject = () => ({ ...body, docs });
+  return denials;
 }
 
 /**

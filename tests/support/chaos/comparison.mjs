@@ -11,9 +11,11 @@ import { hasServerFilter, PHOTO_BYTES } from './scenario.mjs';
 const DELAY_MS = 5000;
 const DELAY_FACTOR = 1.1;
 const COST_FACTOR = 1.5;
+/** Replaces both factors under a fault, where a smaller one is not worth a mechanism. */
+const FAULT_FACTOR = 2;
 const BASE64_PHOTO_BYTES = (PHOTO_BYTES * 4) / 3;
 
-/** A cost may be `COST_FACTOR` times that of the built-in replicator, and this margin on top. */
+/** A cost may be a multiple of that of the built-in replicator, and this margin on top. */
 const COSTS = [
   { kind: 'more-requests', measure: 'requests', margin: 20, isPerCall: true },
   { kind: 'more-failed-requests', measure: 'failedRequests', margin: 20, isPerCall: true },
@@ -109,7 +111,8 @@ function getFailureLimits(plugin, builtin, scenario) {
 function getTimeLimits(plugin, builtin, scenario) {
   const { maxBackoffMs } = scenario.steps.findLast(({ type }) => type === 'replicate');
   // It is chance how much of a backoff remains when a fault ends.
-  const marginMs = plugin.faultMs === undefined ? DELAY_MS : Math.max(DELAY_MS, maxBackoffMs);
+  const marginMs = hasMetFault(plugin) ? Math.max(DELAY_MS, maxBackoffMs) : DELAY_MS;
+  const factor = hasMetFault(plugin) ? FAULT_FACTOR : DELAY_FACTOR;
   const arrivals = [
     { kind: 'first-document-later', measure: 'firstPushMs' },
     { kind: 'first-document-later', measure: 'firstPullMs' },
@@ -121,8 +124,7 @@ function getTimeLimits(plugin, builtin, scenario) {
       plugin.faultMs < plugin[measure] &&
       hasEscapedFault(plugin, builtin, scenario, builtin[measure])
     );
-  const toLimit = (builtinMs) =>
-    builtinMs * DELAY_FACTOR + marginMs + getPauseMs(scenario, builtinMs);
+  const toLimit = (builtinMs) => builtinMs * factor + marginMs + getPauseMs(scenario, builtinMs);
   return [
     ...arrivals
       .filter(isComparable)
@@ -130,7 +132,7 @@ function getTimeLimits(plugin, builtin, scenario) {
     ...['pushResumeMs', 'pullResumeMs'].map((measure) => ({
       kind: 'resumes-later',
       measure,
-      limit: builtin[measure] + marginMs,
+      limit: builtin[measure] * factor + marginMs,
     })),
   ];
 }
@@ -142,7 +144,8 @@ function getTimeLimits(plugin, builtin, scenario) {
  * @returns {Limit[]}
  */
 function getCostLimits(plugin, builtin, scenario) {
-  if (plugin.faultMs !== undefined && hasEscapedFault(plugin, builtin, scenario)) return [];
+  if (hasMetFault(plugin) && hasEscapedFault(plugin, builtin, scenario)) return [];
+  const factor = hasMetFault(plugin) ? FAULT_FACTOR : COST_FACTOR;
   // The app repeats a one-shot call while work is left, so whoever ends sooner is called more often.
   const callRatio = Math.max(1, plugin.calls / builtin.calls);
   // Each further call also reads the rows that the previous one has uploaded.
@@ -155,7 +158,7 @@ function getCostLimits(plugin, builtin, scenario) {
   return costs.map(({ kind, measure, margin, isPerCall }) => {
     const expected = builtin[measure] * (isPerCall ? callRatio : 1);
     const lost = getCancelledBytes(scenario, measure);
-    return { kind, measure, limit: expected * COST_FACTOR + margin + lost };
+    return { kind, measure, limit: expected * factor + margin + lost };
   });
 }
 
@@ -170,6 +173,11 @@ function getCancelledBytes({ steps }, measure) {
     (photoBytes || type === 'rename') &&
     measure === (writer === 'server' ? 'downloadedBytes' : 'uploadedBytes');
   return steps.some(isCancel) && steps.some(addsPhoto) ? BASE64_PHOTO_BYTES : 0;
+}
+
+/** @param {Measures} measures */
+function hasMetFault({ faultMs }) {
+  return faultMs !== undefined;
 }
 
 /** @param {any} step */

@@ -244,7 +244,6 @@ export class Device {
     const session = new Session(step, {
       app: this.#app,
       oracle: this.oracle(database),
-      local: this.#local,
       onAttempt: () => this.#requestRules.recordAttempt(),
       log,
     });
@@ -332,7 +331,7 @@ export class Device {
    * @param {string} direction
    */
   async #mayFailLikeBuiltin(database, direction) {
-    if (!(await this.isObstructed(database))) return false;
+    if (!(await this.#isPlainRouteObstructed(database))) return false;
     // If its first `_bulk_get` fails, PouchDB sends a GET for each document until the app restarts.
     // The trial starts without that handicap, so the app must too.
     if (this.#context.server.hasRestrictiveGateway) await this.launch(this.#app.config);
@@ -375,11 +374,18 @@ export class Device {
   }
 
   /**
-   * Returns whether the app is on the plain route, and an obstacle may stop it.
+   * Returns whether an obstacle may keep the app from transferring documents that are sound.
    *
    * @param {string} database
    */
   async isObstructed(database) {
+    const oracle = this.oracle(database);
+    if (oracle.isAccessible && (await oracle.isBlocked({}))) return true;
+    return this.#isPlainRouteObstructed(database);
+  }
+
+  /** @param {string} database */
+  async #isPlainRouteObstructed(database) {
     if (!this.#app.usesPlainRoute) return false;
     return this.#context.server.rewritesUrls || this.oracle(database).hasObstacles({});
   }

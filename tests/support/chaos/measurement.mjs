@@ -39,7 +39,7 @@ import { DATABASE_NAMES } from './scenario.mjs';
 
 /** The states of the documents whose IDs start with this are recorded. */
 export const WATCHED_PREFIX = 'list-';
-/** The ID of a file before and after it is renamed. The server's states of both are recorded. */
+/** The ID of a file before and after it is renamed. It is recorded if neither has the file. */
 export const RENAMED_IDS = ['scan', 'contract'];
 /** The ID of the document that the user deletes. */
 export const DELETED_ID = 'receipt';
@@ -220,8 +220,10 @@ export class Measurement {
     const remote = new RemoteReplica(this.#server.database());
     for (const id of ids.filter(isWatched)) this.#recordState('server', id, remote.leafDocs(id));
     if (!ids.some((id) => RENAMED_IDS.includes(id))) return;
-    const hasCopy = RENAMED_IDS.flatMap((id) => remote.leafDocs(id)).some((doc) => !doc._deleted);
-    if (!hasCopy) this.#states.add('server: no copy of the renamed file');
+    this.#recordMissingFile(
+      'server',
+      RENAMED_IDS.flatMap((id) => remote.leafDocs(id)),
+    );
   }
 
   /**
@@ -234,6 +236,10 @@ export class Measurement {
     const { lastSeq } = await local.feed();
     for (const id of new Set(docs.map(({ _id }) => _id).filter(isWatched)))
       this.#recordState('device', id, await local.leafDocs(id));
+    if (isReplicated && docs.some(({ _id }) => RENAMED_IDS.includes(_id))) {
+      const leaves = await Promise.all(RENAMED_IDS.map((id) => local.leafDocs(id)));
+      this.#recordMissingFile('device', leaves.flat());
+    }
     if (!isReplicated || lastSeq === previousSeq) return;
     this.#times.firstPullMs ??= this.#now;
     this.#times.lastMs = this.#now;
@@ -249,6 +255,15 @@ export class Measurement {
     const revs = leaves.filter(({ _deleted }) => !_deleted).map(({ _rev }) => _rev.slice(0, 8));
     const state = revs.length > 1 ? `a conflict of ${revs.join(' and ')}` : (revs[0] ?? 'deleted');
     this.#states.add(`${place}: ${id} is ${state}`);
+  }
+
+  /**
+   * @param {string} place
+   * @param {any[]} leaves Those of the renamed file, under both IDs.
+   */
+  #recordMissingFile(place, leaves) {
+    const hasCopy = leaves.some(({ _deleted, _attachments }) => !_deleted && _attachments);
+    if (!hasCopy) this.#states.add(`${place}: no copy of the renamed file`);
   }
 
   /** The server denies design documents. */
@@ -307,7 +322,9 @@ function getRequestKind(url) {
   return /^_(changes|revs_diff|bulk_docs|local)$/.test(endpoint) ? endpoint : '_bulk_get';
 }
 
-/** @param {{ status: number } | undefined} response `undefined` after a network error. */
+/** @param {Response | undefined} response `undefined` after a network error. */
 function isFailure(response) {
-  return !response || response.status >= 500 || [413, 429].includes(response.status);
+  if (!response || response.status >= 500 || [413, 429].includes(response.status)) return true;
+  // A firewall may send its page with any status.
+  return Boolean(response.headers.get('content-type')?.startsWith('text/html'));
 }

@@ -2,7 +2,7 @@
 // what the databases actually contain, and reports violations.
 
 import { isDeepStrictEqual } from 'node:util';
-import { hasLargeFiles, keyOf, RemoteReplica } from './replicas.mjs';
+import { areLargeFiles, keyOf, RemoteReplica } from './replicas.mjs';
 
 /** @typedef {import('./replicas.mjs').Leaf} Leaf */
 /** @typedef {'push' | 'pull'} Direction */
@@ -11,7 +11,11 @@ import { hasLargeFiles, keyOf, RemoteReplica } from './replicas.mjs';
 /**
  * What a replication covers. The default is both directions and all documents.
  *
- * @typedef {{ directions?: Direction[], covers?: (id: string) => boolean }} Scope
+ * @typedef {object} Scope
+ * @property {Direction[]} [directions]
+ * @property {(id: string) => boolean} [covers]
+ * @property {boolean} [defersFiles] Whether the `filesLast` option has an effect.
+ * @property {number} [batchSize] The number of changes that PouchDB would write at once.
  */
 
 /**
@@ -22,6 +26,9 @@ import { hasLargeFiles, keyOf, RemoteReplica } from './replicas.mjs';
  * @property {boolean} [dependsOnBuiltin] Whether this is only a failure if the built-in replicator
  *   does better in the same scenario.
  */
+
+/** The default of PouchDB's `batch_size`. */
+export const DEFAULT_BATCH_SIZE = 100;
 
 /** Checks one device's replications with one remote database. */
 export class Oracle {
@@ -92,7 +99,7 @@ export class Oracle {
   }
 
   /** @param {Direction} direction */
-  #getReplicas(direction) {
+  getReplicas(direction) {
     return direction === 'push'
       ? { source: this.#local, target: this.#remote }
       : { source: this.#remote, target: this.#local };
@@ -107,7 +114,7 @@ export class Oracle {
   async findMissing({ directions = ['push', 'pull'], covers = () => true } = {}) {
     const missing = [];
     for (const direction of directions) {
-      const { source, target } = this.#getReplicas(direction);
+      const { source, target } = this.getReplicas(direction);
       for (const leaf of await target.findMissing(await source.leaves()))
         missing.push({ ...leaf, direction });
     }
@@ -137,7 +144,7 @@ export class Oracle {
     if (revisions.length === 0) return [];
     const notArrived = [];
     for (const direction of new Set(revisions.map((revision) => revision.direction))) {
-      const { source, target } = this.#getReplicas(direction);
+      const { source, target } = this.getReplicas(direction);
       const candidates = revisions.filter((revision) => revision.direction === direction);
       const lost = new Set(await source.findMissing(candidates));
       const missing = new Set(await target.findMissing(candidates));
@@ -153,11 +160,10 @@ export class Oracle {
    * @returns {Promise<'denied' | 'error' | undefined>}
    */
   async #findObstacle(leaf) {
-    if (!this.#server.isAccessible(this.#databaseName)) return 'error';
+    if (!this.isAccessible) return 'error';
     if (leaf.direction === 'pull')
       return this.#server.isCorrupt(this.#databaseName, leaf.id) ? 'error' : undefined;
     if (await this.#isTooLarge(leaf.id)) return 'error';
-    if ((await this.isDeleted(leaf.id)) && (await this.#hasOversizedUpload())) return 'error';
     return (await this.#isDenied(leaf)) ? 'denied' : undefined;
   }
 
@@ -176,22 +182,6 @@ export class Oracle {
     return this.#server.isTooLarge(await Promise.all(unsent.map((leaf) => this.#local.get(leaf))));
   }
 
-  async #hasOversizedUpload() {
-    for (const id of getUniqueIds(await this.findMissing({ directions: ['push'] }))) {
-      if (await this.#isTooLarge(id)) return true;
-    }
-    return false;
-  }
-
-  /**
-   * @param {string} id
-   * @returns {Promise<boolean>} Whether all local leaves of the document are tombstones.
-   */
-  async isDeleted(id) {
-    const [winner] = await this.#local.leafDocs(id);
-    return Boolean(winner._deleted);
-  }
-
   /** @param {MissingLeaf[]} leaves */
   async #filterTransferable(leaves) {
     const obstacles = await Promise.all(leaves.map((leaf) => this.#findObstacle(leaf)));
@@ -203,8 +193,79 @@ export class Oracle {
    * @returns {Promise<MissingLeaf[]>} The leaves that a replication must still transfer.
    */
   async findOutstanding(scope) {
-    const missing = await this.findMissing(scope);
-    return this.#filterTransferable(missing.filter((leaf) => !this.#mayBeSkipped(leaf)));
+    const reachable = [];
+    for (const direction of scope.directions ?? ['push', 'pull']) {
+      const missing = await this.findMissing({ ...scope, directions: [direction] });
+      reachable.push(...(await this.#filterNotHeldUp(missing, scope)));
+    }
+    return this.#filterTransferable(reachable.filter((leaf) => !this.#mayBeSkipped(leaf)));
+  }
+
+  /**
+   * A document that keeps failing holds up all later ones, and the removals of its batch. If
+   * `filesLast` skips it, the only later ones that it holds up are those that wait for files.
+   *
+   * @param {MissingLeaf[]} leaves Those of one direction, in the order of its feed.
+   * @param {Scope} scope
+   */
+  async #filterNotHeldUp(leaves, { defersFiles, batchSize = DEFAULT_BATCH_SIZE }) {
+    const reachable = new Set();
+    let isBehindFile = false;
+    for (const [index, leaf] of leaves.entries()) {
+      if ((await this.#findObstacle(leaf)) !== 'error') {
+        if (!isBehindFile || !(await this.mayWaitForFiles(leaf))) reachable.add(leaf);
+        continue;
+      }
+      const earlier = leaves.slice(0, index);
+      const batchIds = new Set(getUniqueIds(earlier).slice(-batchSize));
+      for (const each of earlier.filter(({ id }) => batchIds.has(id))) {
+        if (await this.mayRemove(each)) reachable.delete(each);
+      }
+      if (!defersFiles || !(await this.#uploadsLargeFiles(leaf))) break;
+      isBehindFile = true;
+    }
+    return [...reachable];
+  }
+
+  /**
+   * Returns whether a leaf has large files that are new to the server. A corrupt document fails
+   * before a pull can learn of its files.
+   *
+   * @param {MissingLeaf} leaf
+   */
+  async #uploadsLargeFiles(leaf) {
+    if (leaf.direction === 'pull') return false;
+    const storedDigests = new Set(
+      getStubs(this.#remote.leafDocs(leaf.id)).map(({ digest }) => digest),
+    );
+    const stubs = getStubs([await this.#local.get(leaf)]);
+    return areLargeFiles(stubs.filter(({ digest }) => !storedDigests.has(digest)));
+  }
+
+  /**
+   * Returns whether `filesLast` may leave a document to its second pass.
+   *
+   * @param {MissingLeaf} leaf
+   */
+  async mayWaitForFiles(leaf) {
+    const docs = await this.getReplicas(leaf.direction).source.leafDocs(leaf.id);
+    return areLargeFiles(getStubs(docs)) || this.mayRemove(leaf);
+  }
+
+  /**
+   * Returns whether a document is deleted, or has a leaf without one of the target's attachments.
+   *
+   * @param {MissingLeaf} leaf
+   */
+  async mayRemove({ id, direction }) {
+    const { source, target } = this.getReplicas(direction);
+    const docs = await source.leafDocs(id);
+    if (docs[0]._deleted) return true;
+    const dropsAttachmentOf = ({ _attachments: stored = {} }) =>
+      Object.entries(stored).some(([name, { digest }]) =>
+        docs.some((doc) => doc._attachments?.[name]?.digest !== digest),
+      );
+    return (await target.leafDocs(id)).some(dropsAttachmentOf);
   }
 
   /**
@@ -240,13 +301,18 @@ export class Oracle {
     return false;
   }
 
+  /** Whether the server lets the user access the database at all. */
+  get isAccessible() {
+    return this.#server.isAccessible(this.#databaseName);
+  }
+
   /**
    * Returns whether PouchDB's own requests may keep failing after all transient faults have ended.
    *
    * @param {Scope} scope
    */
   async hasObstacles(scope) {
-    if (!this.#server.isAccessible(this.#databaseName)) return false;
+    if (!this.isAccessible) return false;
     return this.#server.hasRestrictiveGateway || this.isBlocked(scope);
   }
 
@@ -279,7 +345,7 @@ export class Oracle {
    * @param {Scope} scope
    */
   async isUnauthorized({ directions }) {
-    if (!this.#server.isAccessible(this.#databaseName)) return true;
+    if (!this.isAccessible) return true;
     if (!directions.includes('push')) return false;
     const mode = this.#server.readOnlyMode(this.#user);
     // Even a push without documents writes a checkpoint.
@@ -300,16 +366,6 @@ export class Oracle {
     // After a 404, PouchDB tries to create the database, which only an admin may do.
     if (status === 401 && this.#server.hasRefusedSince(404, startedAt)) return true;
     return [401, 403].includes(status) && this.#server.hasRefusedSince(status, startedAt);
-  }
-
-  /** @param {Leaf} revision */
-  isOnServer(revision) {
-    return this.#remote.has(revision);
-  }
-
-  /** @param {string} id */
-  isInBusyShard(id) {
-    return Boolean(this.#server.database(this.#databaseName).isShardBusy?.(id));
   }
 
   /** @param {string} id The document ID in a `denied` event. */
@@ -381,7 +437,7 @@ export class Oracle {
    */
   async checkConverged(scope, kind, idleSince = Infinity) {
     const outstanding = await this.findOutstanding(scope);
-    this.#reportLeaves(
+    this.reportLeaves(
       kind,
       outstanding.filter((leaf) => !this.#wasLostInUndetectedRestore(leaf, idleSince)),
       this.#wasRestored,
@@ -389,39 +445,31 @@ export class Oracle {
   }
 
   /**
-   * Checks that the server has the documents that precede an upload, unless it cannot store them,
-   * has lost or refused them, or keeps failing to compare them.
+   * Returns the leaves that no later document may pass: those that the target lacks, unless it denies
+   * them, has lost them, or has a checkpoint that is past them.
    *
-   * @param {(leaf: Leaf) => Promise<boolean>} mayBeDeferred
-   * @param {(id: string) => boolean} precedes
+   * @param {Direction} direction
+   * @param {Leaf[]} leaves Leaves of the source.
+   * @returns {Promise<MissingLeaf[]>}
    */
-  async checkNotPassed(mayBeDeferred, precedes) {
-    const outstanding = await this.findOutstanding({ directions: ['push'], covers: precedes });
-    const mayBePassed = (/** @type {Leaf} */ leaf) =>
-      this.#wasOnServer(leaf) ||
-      this.#server.wasRefusedAlone(leaf.id) ||
-      this.#server.hasFailedInRow(leaf.id) ||
-      this.#server.keepsFailingToCompare(this.#user, leaf.id);
-    const isDeferred = await Promise.all(outstanding.map(mayBeDeferred));
-    this.#reportLeaves(
-      'upload-out-of-order',
-      outstanding.filter((leaf, index) => !mayBePassed(leaf) && !isDeferred[index]),
-    );
+  async filterOwed(direction, leaves) {
+    const missing = await this.getReplicas(direction).target.findMissing(leaves);
+    const owed = direction === 'push' ? await this.#filterOwedUploads(missing) : missing;
+    return owed.map((leaf) => ({ ...leaf, direction })).filter((leaf) => !this.#mayBeSkipped(leaf));
   }
 
   /**
-   * Invariant 20: checks that the server has the changes that a deletion must not pass.
+   * Returns whether the server's feed has listed all its leaves since the given time. After a restore
+   * or from a stale node, it may not have.
    *
-   * @param {(id: string) => boolean} mustPrecede
+   * @param {number} time
    */
-  async checkDeletionIsLast(mustPrecede) {
-    const missing = await this.findMissing({ directions: ['push'], covers: mustPrecede });
-    const unskipped = missing.filter((leaf) => !this.#mayBeSkipped(leaf));
-    this.#reportLeaves('passed-by-deletion', await this.#filterOwed(unskipped));
+  hasReliableFeedSince(time) {
+    return !this.#wasRestored && !this.#server.hasStaleNodeSince(time);
   }
 
   /**
-   * Invariant 19: checks that an upload has the other missing leaves of its documents, unless those
+   * Checks that an upload has the other missing leaves of its documents, unless those
    * were written later.
    *
    * @param {Leaf[]} sent The revisions of one request.
@@ -436,34 +484,31 @@ export class Oracle {
         .filter((sibling) => this.#local.existedWith(sibling, leaf)),
     );
     const missing = this.#remote.findMissing(siblings);
-    this.#reportLeaves('divided-upload', await this.#filterOwed(missing));
+    this.reportLeaves('divided-upload', await this.#filterOwedUploads(missing));
   }
 
   /**
    * @param {Leaf[]} leaves Local leaves that the server lacks.
    * @returns {Promise<Leaf[]>} Those that it neither denies nor has lost.
    */
-  async #filterOwed(leaves) {
+  async #filterOwedUploads(leaves) {
     const isDenied = await Promise.all(leaves.map((leaf) => this.#isDenied(leaf)));
     return leaves.filter((leaf, index) => !isDenied[index] && !this.#wasOnServer(leaf));
   }
 
   /**
-   * Invariant 19: checks that a local write has the other missing leaves of its documents.
+   * Checks that a local write has the other missing leaves of its documents.
    *
    * @param {Leaf[]} written The revisions of one call.
    * @param {MissingLeaf[]} missingAtStart Every row of the feed lists these.
-   * @param {number} startedAt
    */
-  async checkDownloadIsWhole(written, missingAtStart, startedAt) {
-    // Such a feed may not have listed all leaves.
-    if (this.#wasRestored || this.#server.hasStaleNodeSince(startedAt)) return;
+  async checkDownloadIsWhole(written, missingAtStart) {
     const ids = new Set(written.map(({ id }) => id));
     const writtenKeys = new Set(written.map(keyOf));
     const siblings = missingAtStart.filter(
       (leaf) => leaf.direction === 'pull' && ids.has(leaf.id) && !writtenKeys.has(keyOf(leaf)),
     );
-    this.#reportLeaves('divided-download', await this.#filterStillMissing(siblings));
+    this.reportLeaves('divided-download', await this.#filterStillMissing(siblings));
   }
 
   /**
@@ -490,12 +535,12 @@ export class Oracle {
         !wasLostAfterwards(leaf) &&
         !wasRemovedMeanwhile(leaf),
     );
-    this.#reportLeaves(kind, unreported, this.#wasRestored);
+    this.reportLeaves(kind, unreported, this.#wasRestored);
   }
 
   /**
    * Checks what `status.filesLeft` claims: that the backlog has arrived, apart from the documents
-   * with large files, and from the deletions and denials that wait for those.
+   * with large files, and from the removals and denials that wait for those.
    *
    * @param {MissingLeaf[]} missingAtStart
    * @param {number} startedAt
@@ -503,8 +548,7 @@ export class Oracle {
   async checkOnlyFilesLeft(missingAtStart, startedAt) {
     const notes = [];
     for (const leaf of await this.#filterStillMissing(missingAtStart)) {
-      const docs = await this.#getReplicas(leaf.direction).source.leafDocs(leaf.id);
-      const mayWait = docs.some((doc) => doc._deleted || hasLargeFiles(doc));
+      const mayWait = await this.mayWaitForFiles(leaf);
       if (!mayWait && (await this.#findObstacle(leaf)) !== 'denied') notes.push(leaf);
     }
     await this.checkComplete(notes, startedAt, 'false-files-left');
@@ -519,7 +563,7 @@ export class Oracle {
     const missingBefore = await this.findMissing({ directions: ['push'] });
     const listedIds = new Set(await pendingUploads());
     const missing = await this.#filterStillMissing(missingBefore.filter(mustBeListed));
-    this.#reportLeaves(
+    this.reportLeaves(
       'pending-omits-leaf',
       missing.filter((leaf) => !listedIds.has(leaf.id) && !this.#wasLostInUndetectedRestore(leaf)),
     );
@@ -582,7 +626,7 @@ export class Oracle {
     })) {
       const expected = missing.filter((leaf) => leaf.direction === direction);
       const listedIds = new Set(ids);
-      this.#reportLeaves(
+      this.reportLeaves(
         'verify-omits-leaf',
         expected.filter((leaf) => mustBeListed(leaf) && !listedIds.has(leaf.id)),
       );
@@ -597,7 +641,7 @@ export class Oracle {
         });
     }
     if (isIdle && repair)
-      this.#reportLeaves('not-repaired', await this.#filterTransferable(missing));
+      this.reportLeaves('not-repaired', await this.#filterTransferable(missing));
   }
 
   /**
@@ -620,7 +664,7 @@ export class Oracle {
     const unshared = [...localLeaves, ...remote.leaves()].filter(
       (leaf) => !isShared(leaf) && !incompleteIds.has(leaf.id),
     );
-    this.#reportLeaves('false-conflict', unshared);
+    this.reportLeaves('false-conflict', unshared);
 
     for (const leaf of localLeaves.filter(isShared)) {
       const localContent = await this.#local.content(leaf);
@@ -632,7 +676,7 @@ export class Oracle {
       };
       for (const [part, isCompared] of Object.entries(parts)) {
         if (isCompared && !isDeepStrictEqual(localContent[part], remoteContent[part]))
-          this.#reportLeaves(`different-${part}`, [leaf]);
+          this.reportLeaves(`different-${part}`, [leaf]);
       }
     }
   }
@@ -650,7 +694,7 @@ export class Oracle {
    * @param {Leaf[]} leaves
    * @param {boolean} [dependsOnBuiltin]
    */
-  #reportLeaves(kind, leaves, dependsOnBuiltin) {
+  reportLeaves(kind, leaves, dependsOnBuiltin) {
     if (leaves.length > 0)
       this.report({
         kind,
@@ -659,6 +703,14 @@ export class Oracle {
         dependsOnBuiltin,
       });
   }
+}
+
+/**
+ * @param {any[]} docs
+ * @returns {{ digest: string, length: number }[]} The stubs of all their attachments.
+ */
+function getStubs(docs) {
+  return docs.flatMap(({ _attachments = {} }) => Object.values(_attachments));
 }
 
 /** @param {Leaf[]} leaves */

@@ -1,5 +1,5 @@
-// Invariant 17: a failure is reported in time, and what is sent until then is bounded. The fault is
-// a server that refuses some documents, while it slowly serves all others.
+// Checks that a failure is reported in time, and that what is sent until then is bounded. The fault
+// is a server that refuses some documents, while it slowly serves all others.
 
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { sleep } from './runtime.mjs';
@@ -31,7 +31,7 @@ const RESPONSE_DELAY_MS = 500;
 const MAX_UNREPORTED_REQUESTS = { push: 25, pull: 100 };
 /** In multiples of the largest upload. Splitting it takes two, and each further try one. */
 const MAX_UNREPORTED_BYTES_FACTOR = 8;
-/** Allows for a run of failed documents, which has to end a one-shot push. */
+/** A document that keeps failing has to end a one-shot push, even if that reports each failure. */
 const MAX_ONE_SHOT_UPLOADS = 60;
 
 /**

@@ -8,7 +8,7 @@ import { getUncompressedBytes } from '../../../tools/servers/fake-couchdb/attach
 PouchDB.plugin(memory);
 
 /** @typedef {{ id: string, rev: string }} Leaf */
-/** @typedef {{ seq: number, leaves: Leaf[] }} FeedRow */
+/** @typedef {{ id: string, seq: number, leaves: Leaf[], isDeleted: boolean }} FeedRow */
 
 /**
  * The parts of a revision that must be equal in two databases.
@@ -19,13 +19,12 @@ PouchDB.plugin(memory);
  * @property {Record<string, [type: string, bytes: Buffer]>} attachments
  */
 
-/** With `filesLast`, a revision with attachments of this size may be passed. */
+/** With `filesLast`, a document with attachments of this size may be passed. */
 const LARGE_FILE_BYTES = 256 * 1024;
 
-/** @param {any} doc A revision with attachment stubs. */
-export function hasLargeFiles({ _attachments = {} }) {
-  const bytes = Object.values(_attachments).reduce((sum, { length }) => sum + length, 0);
-  return bytes >= LARGE_FILE_BYTES;
+/** @param {{ length: number }[]} stubs */
+export function areLargeFiles(stubs) {
+  return stubs.reduce((sum, { length }) => sum + length, 0) >= LARGE_FILE_BYTES;
 }
 
 /** @param {Leaf} leaf */
@@ -60,7 +59,7 @@ export class LocalReplica {
   }
 
   /**
-   * Returns the latest row of each document in the changes feed, by ID.
+   * Returns the latest row of each document in the changes feed, by ID and in the feed's order.
    *
    * @returns {Promise<{ rows: ReadonlyMap<string, FeedRow>, lastSeq: number }>}
    */
@@ -71,9 +70,10 @@ export class LocalReplica {
     });
     if (lastSeq > this.#seq) {
       this.#seq = lastSeq;
-      for (const { id, seq, changes } of results) {
+      for (const { id, seq, changes, deleted } of results) {
         const leaves = changes.map(({ rev }) => ({ id, rev }));
-        this.#rowsById.set(id, { seq, leaves });
+        this.#rowsById.delete(id);
+        this.#rowsById.set(id, { id, seq, leaves, isDeleted: Boolean(deleted) });
         for (const key of leaves.map(keyOf)) {
           if (!this.#firstSeenAt.has(key)) this.#firstSeenAt.set(key, lastSeq);
         }
@@ -187,11 +187,25 @@ export class RemoteReplica {
     this.#database = database;
   }
 
+  /**
+   * Returns the latest row of each document in the changes feed, by ID and in the feed's order. Its
+   * sequence is that of its shard.
+   *
+   * @returns {{ rows: ReadonlyMap<string, FeedRow> }}
+   */
+  feed() {
+    const rows = new Map();
+    for (const { id, seq, tree } of this.#database.docs.values()) {
+      const ranked = tree.rankedLeaves();
+      const leaves = ranked.map(({ rev }) => ({ id, rev }));
+      rows.set(id, { id, seq, leaves, isDeleted: Boolean(ranked[0].content?.deleted) });
+    }
+    return { rows };
+  }
+
   /** @returns {Leaf[]} */
   leaves() {
-    return [...this.#database.docs.values()].flatMap(({ id, tree }) =>
-      tree.rankedLeaves().map(({ rev }) => ({ id, rev })),
-    );
+    return [...this.feed().rows.values()].flatMap(({ leaves }) => leaves);
   }
 
   /**

@@ -1,4 +1,4 @@
-// Invariant 16: writes look like PouchDB's, and the server sees no additional failed login. The
+// Checks that writes look like PouchDB's, and that the server sees no additional failed login. The
 // built-in replicator's requests are checked too, which shows that the rules describe PouchDB.
 
 /** @import { Violation } from './oracle.mjs' */

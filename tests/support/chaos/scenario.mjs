@@ -13,6 +13,9 @@ export const DATABASE_NAMES = ['notes', 'notes-1'];
 /** Just large enough for `filesLast` to defer it. */
 export const PHOTO_BYTES = 270_000;
 
+/** With `hasQuota`, a deployment allows only one document whose ID starts with this. */
+export const QUOTA_PREFIX = 'slot-';
+
 /** @param {...[weight: number, arbitrary: fc.Arbitrary<any>]} choices */
 export function weighted(...choices) {
   return fc.oneof(

@@ -2,6 +2,7 @@
 
 import { EventEmitter } from 'node:events';
 import { createServer } from 'node:http';
+import { requestContains } from '../../../tools/servers/fake-couchdb/faults.mjs';
 import { faults, StaleNode } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { Backend } from './backend.mjs';
 import { FILTER_DESIGN_DOC } from './filters.mjs';
@@ -71,6 +72,8 @@ export class Server {
   #requests = new EventEmitter();
   /** Emits each `Refusal` and its origin under the name of its user. */
   #refusals = new EventEmitter();
+  /** Emits `update` when the main database has stored documents, also after a restore. */
+  #mainDatabase = new EventEmitter();
   /** @type {Promise<unknown> | undefined} */
   #heldCheckpoint;
   #otherFaultsEndAt = 0;
@@ -96,10 +99,6 @@ export class Server {
   #lastRequestAtByUser = new Map();
   /** @type {Map<number, number>} */
   #refusalEndByStatus = new Map();
-  /** @type {Set<string>} */
-  #idsRefusedAlone = new Set();
-  /** @type {Set<string>} */
-  #idsThrottledAlone = new Set();
 
   /**
    * @param {any} deployment
@@ -121,6 +120,7 @@ export class Server {
       this.recordOtherFault(RESTART_MS);
     });
     for (const name of DATABASE_NAMES) this.#createDatabase(name);
+    this.#forwardUpdates();
     this.backUp();
 
     this.#gateway = new Gateway(this.#deployment, this.#couch);
@@ -131,8 +131,6 @@ export class Server {
       this.#lastRequestAtByUser.set(getUserName(request), Date.now());
       this.#trackCheckpoint(request);
       this.#emitRequest(request, response);
-      const { refusalStatus, isThrottling } = this.#gateway;
-      if (refusalStatus || isThrottling) this.#trackRefusal(request, Boolean(refusalStatus));
       this.#gateway.handle(request, response);
     });
     this.#network = new Network(server, deployment);
@@ -158,34 +156,6 @@ export class Server {
       refusalStatus,
       isOpen: () => !response.headersSent && socket.readable,
     });
-  }
-
-  /**
-   * @param {import('node:http').IncomingMessage} request
-   * @param {boolean} isFinal Otherwise a rate limit is the cause, and the request deserves a retry.
-   */
-  #trackRefusal(request, isFinal) {
-    const { url, headers } = request;
-    if (!/_revs_diff|_bulk_docs/.test(url) || headers['content-encoding']) return;
-    const chunks = [];
-    request.on('data', (chunk) => chunks.push(chunk));
-    request.on('end', () => {
-      const body = JSON.parse(Buffer.concat(chunks).toString());
-      const ids = body.docs?.map(({ _id }) => _id) ?? Object.keys(body);
-      if (ids.length !== 1) return;
-      if (isFinal || this.#idsThrottledAlone.has(ids[0])) this.#idsRefusedAlone.add(ids[0]);
-      else this.#idsThrottledAlone.add(ids[0]);
-    });
-  }
-
-  /**
-   * Returns whether the gateway has refused a diff or an upload of only this document. If the
-   * refusal ends right afterwards, that looks like a rejection of the document.
-   *
-   * @param {string} id
-   */
-  wasRefusedAlone(id) {
-    return this.#idsRefusedAlone.has(id);
   }
 
   /** @param {import('node:http').IncomingMessage} request */
@@ -226,21 +196,6 @@ export class Server {
    */
   lastRequestAt(user) {
     return this.#lastRequestAtByUser.get(user) ?? Infinity;
-  }
-
-  /**
-   * Whether a user's `_revs_diff` for this document has failed twice, at least once on its own.
-   *
-   * @param {string} user
-   * @param {string} id
-   */
-  keepsFailingToCompare(user, id) {
-    const idsOfFailedDiffs = this.#couch
-      .findRequests(/_revs_diff/)
-      .filter((diff) => diff.fault && getUserName(diff) === user)
-      .map(({ bodyJSON }) => Object.keys(bodyJSON))
-      .filter((ids) => ids.includes(id));
-    return idsOfFailedDiffs.length > 1 && idsOfFailedDiffs.some((ids) => ids.length === 1);
   }
 
   /**
@@ -292,20 +247,6 @@ export class Server {
   /** Whether the gateway decodes paths, so that some attachments cannot be read with a GET. */
   get rewritesUrls() {
     return Boolean(this.#deployment.decodesUrls);
-  }
-
-  /**
-   * Whether an upload of only this document has failed right after another one. Once a failure is
-   * lasting, a document gets no second try before others pass it.
-   *
-   * @param {string} id
-   */
-  hasFailedInRow(id) {
-    const uploads = this.#couch.findRequests(/_bulk_docs/);
-    const isAlone = (upload) => getUploadedDocs(upload).every(({ _id }) => _id === id);
-    return uploads.some(
-      (upload, index) => upload.fault && uploads[index - 1]?.fault && isAlone(upload),
-    );
   }
 
   /** Lifts all limits, and repairs the gateway's paths and the corrupt documents. */
@@ -451,6 +392,39 @@ export class Server {
   }
 
   /**
+   * Rejects large requests, as a proxy does until its admin raises the limit.
+   *
+   * @param {{ maxBytes: number, durationMs: number }} step
+   */
+  limitRequests({ maxBytes, durationMs }) {
+    const { remove } = this.#couch.faults.add({
+      when: ({ bytesIn }) => bytesIn > maxBytes,
+      times: Infinity,
+      action: faults.html(413),
+    });
+    setTimeout(remove, durationMs);
+  }
+
+  /**
+   * Fails each request for the attachments of a document. Its body can still be read.
+   *
+   * @param {{ id: string, fault: string, durationMs: number }} step `fault` is a key of
+   *   `REQUEST_FAULTS`.
+   */
+  failFiles({ id, fault, durationMs }) {
+    const namesDocument = requestContains(id);
+    const includesFiles = ({ url, headers }) =>
+      url.includes('attachments=true') || headers.accept?.includes('multipart');
+    const { remove } = this.#couch.faults.add({
+      when: (request) =>
+        request.path.includes(`/${id}/`) || (includesFiles(request) && namesDocument(request)),
+      times: Infinity,
+      action: REQUEST_FAULTS[fault],
+    });
+    setTimeout(remove, durationMs);
+  }
+
+  /**
    * Delays requests until the fault ends, as a gateway does while it builds an index.
    *
    * @param {{ endpoint?: string, durationMs: number }} step
@@ -531,7 +505,6 @@ export class Server {
   /** @param {Parameters<typeof createRefusalFaults>[0]} step */
   refuseDocuments(step) {
     const added = createRefusalFaults(step, (request, refusal) => {
-      if (refusal.ids.length === 1) this.#idsRefusedAlone.add(refusal.ids[0]);
       this.#refusals.emit(getUserName(request), refusal, getOrigin(request));
     });
     for (const fault of added) setTimeout(this.#couch.faults.add(fault).remove, step.durationMs);
@@ -589,20 +562,18 @@ export class Server {
   }
 
   /**
-   * Calls `listener` whenever the main database has stored new revisions of a user, until it is
-   * restored.
+   * Calls `listener` whenever the main database has stored new revisions of a user.
    *
    * @param {string} user
    * @param {(ids: string[]) => void} listener
    */
   onStored(user, listener) {
-    const database = this.database();
-    const isStored = ({ _id, _rev }) => Boolean(database.docs.get(_id)?.tree.get(_rev));
+    const isStored = ({ _id, _rev }) => Boolean(this.database().docs.get(_id)?.tree.get(_rev));
     let unstored = [];
     this.onUpload(user, (docs) => {
       unstored = [...unstored, ...docs.filter((doc) => !isStored(doc))];
     });
-    database.events.on('update', () => {
+    this.#mainDatabase.on('update', () => {
       const ids = new Set(unstored.filter(isStored).map(({ _id }) => _id));
       unstored = unstored.filter((doc) => !isStored(doc));
       if (ids.size > 0) listener([...ids]);
@@ -685,18 +656,23 @@ export class Server {
   /**
    * Restarts the server with the files of the last backup, or with a new database.
    *
-   * @param {{ isEmpty?: boolean }} step
+   * @param {{ isEmpty?: boolean, durationMs?: number }} step `durationMs` is the downtime.
    * @returns {Database} The database that was replaced.
    */
-  restore({ isEmpty }) {
+  restore({ isEmpty, durationMs = 0 }) {
     const replaced = this.database();
     this.#restoredAt = Date.now();
-    this.#network.interrupt(0);
-    this.recordOtherFault(0);
+    this.#network.interrupt(durationMs);
+    this.recordOtherFault(durationMs);
     this.#couch.databases.delete(MAIN_DATABASE);
     if (isEmpty) this.#createDatabase(MAIN_DATABASE);
     else this.#couch.databases.set(MAIN_DATABASE, this.#backup.copy());
+    this.#forwardUpdates();
     return replaced;
+  }
+
+  #forwardUpdates() {
+    this.database().events.on('update', () => this.#mainDatabase.emit('update'));
   }
 
   close() {

@@ -2,6 +2,7 @@
 // to the oracle, which checks them.
 
 import { FILTERS } from './filters.mjs';
+import { OrderChecker } from './order.mjs';
 import { RefusalChecker } from './refused-documents.mjs';
 import { eventually } from './runtime.mjs';
 import { SECRET } from './server.mjs';
@@ -53,6 +54,8 @@ export class Session {
   #status;
   /** @type {Map<Direction, RefusalChecker>} */
   #refusalCheckers = new Map();
+  /** @type {Map<Direction, OrderChecker>} */
+  #orderCheckers = new Map();
   /** @type {Set<Direction>} */
   #completedDirections = new Set();
   /** When a push-only replication caught up. It then sends no requests until the next edit. */
@@ -68,26 +71,27 @@ export class Session {
    * @param {object} params
    * @param {App} params.app
    * @param {Oracle} params.oracle
-   * @param {import('./replicas.mjs').LocalReplica} params.local
    * @param {() => void} params.onAttempt Called for each attempt of each direction.
    * @param {(line: string) => void} params.log
    */
-  constructor(step, { app, oracle, local, onAttempt, log }) {
+  constructor(step, { app, oracle, onAttempt, log }) {
     this.#onAttempt = onAttempt;
     this.#app = app;
     this.#oracle = oracle;
     this.#step = { options: {}, ...step };
     this.#log = log;
     const directions = step.direction === 'sync' ? ['push', 'pull'] : [step.direction];
-    this.#scope = { directions, covers: createIdFilter(this.#step) };
     const { canAbort, defersFiles } = app;
-    this.#traffic = new TrafficChecker({
-      oracle,
-      scope: this.#scope,
-      local,
-      canAbort,
-      defersFiles,
-    });
+    const { since, batch_size: batchSize } = this.#step.options;
+    this.#scope = { directions, covers: createIdFilter(this.#step), defersFiles, batchSize };
+    this.#traffic = new TrafficChecker({ oracle, canAbort, defersFiles });
+    if (!app.plugin || since) return;
+    for (const direction of directions) {
+      // The app has asked for another order.
+      if (direction === 'pull' && app.config.fastSync?.first) continue;
+      const checker = new OrderChecker({ oracle, direction, scope: this.#scope });
+      this.#orderCheckers.set(direction, checker);
+    }
   }
 
   get startedAt() {
@@ -119,7 +123,7 @@ export class Session {
 
   /** @param {string} url */
   async start(url) {
-    await this.#traffic.recordFeedPositions();
+    for (const checker of this.#orderCheckers.values()) await checker.readFeed();
     this.#missingAtStart = await this.#oracle.findMissing(this.#scope);
     const replication = this.#replicate(url);
     this.#replication = replication;
@@ -182,7 +186,7 @@ export class Session {
       oracle: this.#oracle,
       isOneShot: this.#step.mode === 'once',
       isRunning: () => this.isRunning,
-      hasStatusError: (time) => this.#hasStatusError(time),
+      hasStatusError: (time) => this.#status?.hasErrorSince(time) ?? true,
     });
     this.#refusalCheckers.set(direction, refusals);
     emitter.on('paused', (error) => refusals.onPaused(error));
@@ -199,17 +203,6 @@ export class Session {
       this.#replication.on(name, () =>
         this.#oracle.report({ kind: 'event-after-end', detail: name }),
       );
-  }
-
-  /**
-   * The error stays while a document is failing. But on the plain route a refusal fails the whole
-   * attempt, and the next one starts without an error.
-   *
-   * @param {number} refusedAt
-   */
-  #hasStatusError(refusedAt) {
-    if (!this.#status) return true;
-    return this.#app.usesPlainRoute ? this.#status.hasErrorSince(refusedAt) : this.#status.hasError;
   }
 
   /** @param {string} url */
@@ -241,17 +234,21 @@ export class Session {
   /** @param {any[]} docs The documents in an upload of this replication. */
   async onUpload(docs) {
     if (this.#step.options.since) return;
-    const ids = docs.map(({ _id }) => _id);
+    const revisions = toLeaves(docs);
     await Promise.all([
-      this.#oracle.checkUploadIsWhole(toLeaves(docs)),
-      this.#traffic.checkDeletions(docs),
-      this.#traffic.checkOrder(ids),
+      this.#oracle.checkUploadIsWhole(revisions),
+      this.#orderCheckers.get('push')?.checkWrite(revisions),
     ]);
   }
 
   /** @param {any[]} docs The documents in a local write of this replication. */
   async onDownload(docs) {
-    await this.#oracle.checkDownloadIsWhole(toLeaves(docs), this.#missingAtStart, this.#startedAt);
+    if (!this.#oracle.hasReliableFeedSince(this.#startedAt)) return;
+    const revisions = toLeaves(docs);
+    await Promise.all([
+      this.#oracle.checkDownloadIsWhole(revisions, this.#missingAtStart),
+      this.#orderCheckers.get('pull')?.checkWrite(revisions),
+    ]);
   }
 
   /** @param {import('./refused-documents.mjs').Refusal} refusal */
@@ -261,7 +258,7 @@ export class Session {
 
   /** Called after the app has written to the local database. */
   async onEdit() {
-    if (!this.#hasEnded) await this.#traffic.recordFeedPositions();
+    if (!this.#hasEnded) await this.#orderCheckers.get('push')?.readFeed();
     await this.#status?.onEdit();
   }
 

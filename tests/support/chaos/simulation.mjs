@@ -9,6 +9,7 @@ import {
   addConflict,
   attach,
   autosave,
+  deleteAll,
   deleteLosers,
   download,
   edit,
@@ -16,6 +17,7 @@ import {
   makeResolvedConflicts,
   putRevisions,
   rename,
+  runOutbox,
 } from './workload.mjs';
 
 const [MAIN_DATABASE] = DATABASE_NAMES;
@@ -164,10 +166,14 @@ class Simulation {
         return this.#backgroundSteps.push(
           autosave((write) => this.#write(step.writer, write), step, tag),
         );
+      case 'outbox':
+        return this.#backgroundSteps.push(runOutbox((write) => device.edit(write), step, tag));
+      case 'deleteAll':
+        return device.edit((db) => deleteAll(db, step));
       case 'resolveConflicts':
         return this.#resolveConflicts(step, tag);
       case 'rename':
-        return device.edit((db) => rename(db, step));
+        return this.#write(step.writer ?? step.device, (db) => rename(db, step));
       case 'download':
         return device.edit((db) => download(db, server.database(), step));
       case 'showTab':
@@ -195,6 +201,10 @@ class Simulation {
         return device.app.failFetch(step.durationMs);
       case 'failRequests':
         return server.failRequests(step);
+      case 'limitRequests':
+        return server.limitRequests(step);
+      case 'failFiles':
+        return server.failFiles(step);
       case 'holdRequests':
         return server.holdRequests(step);
       case 'breakDownloads':
@@ -248,8 +258,8 @@ class Simulation {
    * @param {Device} device
    */
   #deleteLosersOfUploads(device) {
-    const database = this.#server.database();
     this.#server.onStored(device.user, (ids) => {
+      const database = this.#server.database();
       for (const id of ids) {
         const leaves = database.leaves(id).map(({ doc }) => doc);
         if (leaves.length > 1) setTimeout(() => deleteLosers(database, leaves), REACTION_MS);
@@ -270,6 +280,9 @@ class Simulation {
     await device.cancel();
     await sleep(DRAIN_MS);
     if (!device.app.plugin) return;
+    const { missingIds } = measures;
+    if (missingIds.length > 0 && this.#scenario.steps.some(({ mustBeNoticed }) => mustBeNoticed))
+      this.#report({ kind: 'restore-not-noticed', detail: `${missingIds.slice(0, 3)}` });
     device.checkListenerLeaks();
     await device.checkPending(MAIN_DATABASE);
     await device
@@ -309,8 +322,8 @@ class Simulation {
   }
 
   /**
-   * An obstacle may stop the plain route. It must then transfer the rest from its checkpoints once
-   * the obstacle is gone.
+   * An obstacle may stop a replication. It must then transfer the rest from its checkpoints once the
+   * obstacle is gone.
    */
   async #checkFinalState() {
     const pairs = this.#devices.flatMap((device, index) =>
@@ -328,7 +341,7 @@ class Simulation {
       const oracle = device.oracle(database);
       await device.verify(database, { isIdle: true });
       const missing = await oracle.findMissing();
-      // A repair would hide what the plain route has skipped.
+      // A repair would hide what a replication has skipped.
       if (missing.length > 0 && (await device.isObstructed(database))) hasObstructedDevice = true;
       else if (missing.length > 0) await device.verify(database, { isIdle: true, repair: true });
       await oracle.checkContents({

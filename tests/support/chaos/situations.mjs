@@ -7,7 +7,7 @@
 import * as fc from 'fast-check';
 import { DELETED_ID, RENAMED_IDS, WATCHED_PREFIX } from './measurement.mjs';
 import { REFUSED_PREFIX } from './refused-documents.mjs';
-import { DATABASE_NAMES, optional, PHOTO_BYTES, weighted } from './scenario.mjs';
+import { DATABASE_NAMES, optional, PHOTO_BYTES, QUOTA_PREFIX, weighted } from './scenario.mjs';
 
 /** The filters leave out the documents whose IDs start with this. */
 const FOREIGN_PREFIX = 'other-';
@@ -477,7 +477,7 @@ const faultAfterPush = episode(
 const DEFAULT_SYNC = { ...LIVE_SYNC, batches: undefined, observesStatus: undefined };
 const OBSERVED_SYNC = { ...LIVE_SYNC, observesStatus: true, isLiveWithoutRetry: undefined };
 
-/** Like {@link combination}. It is drawn last, so that adding to it leaves most seeds as they are. */
+/** Like {@link combination}. It is drawn later, so that adding to it leaves most seeds as they are. */
 const laterCombination = weighted(
   [174, fc.constant(undefined)],
   [
@@ -493,13 +493,11 @@ const laterCombination = weighted(
       -1,
     ),
   ],
-  // After an earlier restore, the first `_bulk_get` would be a lookup of the push.
   [
     4,
     combine(
       {
         call: { direction: 'sync', mode: 'retry', observesStatus: true },
-        past: { isRestored: undefined },
         backlogs: [],
       },
       faultAfterPush,
@@ -553,13 +551,209 @@ const laterCombination = weighted(
   [2, combine({ call: { direction: 'sync', mode: 'once' } }, shortLivedDocuments, -1)],
 );
 
+/** Long enough to exceed the margins, and for the backoffs to make no difference. */
+const LASTING_FAULT_MS = 60_000;
+
+const sizeLimit = {
+  type: 'limitRequests',
+  maxBytes: LARGE_BODY_BYTES,
+  durationMs: LASTING_FAULT_MS,
+};
+const newPhoto = { type: 'import', writer: 0, count: 1, textBytes: 10, photoBytes: PHOTO_BYTES };
+const renaming = { type: 'rename', id: FILE_ID, newId: NEW_FILE_ID };
+
+/** The user deletes a note to make room for another, which the server would otherwise deny. */
+const replacementAtQuota = fc.constant([
+  { type: 'edit', writer: 'server', id: `${QUOTA_PREFIX}old`, operation: 'update' },
+  { type: 'download', prefix: QUOTA_PREFIX },
+  { type: 'edit', writer: 0, id: `${QUOTA_PREFIX}old`, operation: 'delete' },
+  { type: 'edit', writer: 0, id: `${QUOTA_PREFIX}new`, operation: 'update' },
+]);
+
+/**
+ * Returns the steps that leave more tombstones than one of PouchDB's batches has room for.
+ *
+ * @param {string} prefix
+ */
+function deletedNotes(prefix) {
+  return [
+    { type: 'import', writer: 0, prefix, count: 150, textBytes: 10 },
+    { type: 'deleteAll', prefix },
+  ];
+}
+
+/** The user deletes several batches of notes, and only then adds a photo that is too large. */
+const deletionsBeforeLargePhoto = fc.constant([
+  sizeLimit,
+  { type: 'download', prefix: DELETED_ID },
+  ...deletedNotes('draft-'),
+  { type: 'edit', writer: 0, id: DELETED_ID, operation: 'delete' },
+  ...deletedNotes('old-'),
+  { type: 'import', writer: 0, count: 20, textBytes: 200 },
+  newPhoto,
+]);
+
+/** Behind a photo that is too large, the user saves a note, and soon deletes it again. */
+const deletedNoteBehindLargePhoto = episode(
+  { lifeMs: fc.constantFrom(3000, 10_000) },
+  ({ lifeMs }) => {
+    const step = { type: 'edit', writer: 0, id: `${WATCHED_PREFIX}secret` };
+    return [
+      sizeLimit,
+      newPhoto,
+      { ...step, operation: 'update', afterMs: 8000 },
+      { ...step, operation: 'delete', afterMs: 8000 + lifeMs },
+    ];
+  },
+);
+
+/**
+ * The user moves a file to another document, which is too large. After a single call, the feed lists
+ * the original first, because PouchDB takes longer to store the file.
+ */
+const movedFileAtSizeLimit = episode({ isOneCall: optional(50, true) }, (fields) => [
+  sizeLimit,
+  { ...renaming, keepsOriginal: true, ...fields },
+]);
+
+/** Another device has renamed or moved a file, whose download fails. */
+const renamedFileFailsToDownload = episode(
+  { keepsOriginal: optional(30, true), fault: fc.constantFrom('resetBefore', 'badGateway') },
+  ({ keepsOriginal, ...fields }) => [
+    { type: 'failFiles', id: NEW_FILE_ID, durationMs: LASTING_FAULT_MS, ...fields },
+    { ...renaming, writer: 'server', keepsOriginal },
+  ],
+);
+
+/** One call deletes a file and then saves its copy. PouchDB writes both at once. */
+const deletionBeforeCopy = episode({ writer }, (fields) => [
+  { ...renaming, isOneCall: true, removesFirst: true, ...fields },
+]);
+
+/** The app creates and deletes documents faster than a round trip, throughout a one-shot push. */
+const busyOutbox = fc.constant([
+  { type: 'import', writer: 0, count: 20, textBytes: 200 },
+  { type: 'outbox', count: 150, intervalMs: 100 },
+]);
+
+/** A firewall answers each upload with a web page and the status 200. */
+const firewallPage = episode(
+  { durationMs: fc.constantFrom(20_000, LASTING_FAULT_MS) },
+  (fields) => [
+    { type: 'import', writer: 0, count: 150, textBytes: 200 },
+    { type: 'failRequests', fault: 'captivePortal', endpoint: '_bulk_docs', ...fields },
+  ],
+);
+
+/** A repeated request can outlast the shorter ones. */
+const downtimeMs = fc.constantFrom(1000, 3000, 8000);
+
+/** @param {number} afterMs */
+function notesOnBothSides(afterMs) {
+  const notes = { type: 'import', count: 2, textBytes: 200, afterMs };
+  return [0, 'server'].map((author) => ({ ...notes, writer: author }));
+}
+
+/**
+ * A restore loses notes of both sides, and both write again while the server is down. The new notes
+ * of the server reuse the sequences of the lost ones. PouchDB does not recover if the backup is from
+ * its current session, but the plugin has to.
+ */
+const restoreDuringEdits = episode(
+  { durationMs: downtimeMs, backupMs: fc.constantFrom(0, 12_000) },
+  ({ backupMs, ...fields }) => [
+    { type: 'backUp', afterMs: backupMs },
+    ...notesOnBothSides(13_000),
+    { type: 'restore', mustBeNoticed: true, afterMs: 27_000, ...fields },
+    ...notesOnBothSides(27_100),
+  ],
+);
+
+/** A restore loses the notes that a pull is still writing, and new ones reuse their sequences. */
+const restoreDuringPull = episode(
+  { durationMs: downtimeMs, afterMs: fc.constantFrom(1500, 3000) },
+  (fields) => [
+    { type: 'backUp' },
+    { type: 'import', writer: 'server', count: 600, textBytes: 10 },
+    { type: 'restore', ...fields },
+    { type: 'import', writer: 'server', count: 700, textBytes: 10, afterMs: fields.afterMs },
+  ],
+);
+
+/** No other limit or backlog moves the boundaries of the batches, or hides the fault. */
+const UNHINDERED = { deployment: { maxBodyBytes: undefined }, backlogs: [] };
+const RETRYING_SYNC = { ...DEFAULT_SYNC, isLiveWithoutRetry: undefined };
+const ONE_SHOT_PUSH = { direction: 'push', mode: 'once' };
+
+/** Situations that go wrong if a replicator reorders its writes, or carries on after a failure. */
+const orderCombination = weighted(
+  [169, fc.constant(undefined)],
+  [
+    2,
+    combine(
+      { call: { direction: 'sync' }, deployment: { hasQuota: true }, backlogs: [] },
+      replacementAtQuota,
+      -1,
+    ),
+  ],
+  [2, combine({ ...UNHINDERED, call: RETRYING_SYNC }, deletionsBeforeLargePhoto, -1)],
+  // With `filesLast`, the app has asked for the note to pass the photo.
+  [
+    2,
+    combine(
+      { ...UNHINDERED, call: RETRYING_SYNC, app: { fastSync: {} } },
+      deletedNoteBehindLargePhoto,
+      12_000,
+    ),
+  ],
+  [2, combine({ ...UNHINDERED, call: RETRYING_SYNC }, movedFileAtSizeLimit, -1)],
+  [3, combine({ ...UNHINDERED, call: { direction: 'sync' } }, renamedFileFailsToDownload, -1)],
+  [2, combine({ ...UNHINDERED, call: RETRYING_SYNC }, deletionBeforeCopy, 12_000)],
+  [2, combine({ call: ONE_SHOT_PUSH, deployment: { roundTripMs: 150 } }, busyOutbox, -1)],
+  [2, combine({ ...UNHINDERED, call: ONE_SHOT_PUSH }, firewallPage, -1)],
+  // It takes both checkpoints to notice a restore.
+  [
+    5,
+    combine(
+      { ...UNHINDERED, call: { ...LIVE_SYNC, checkpoint: undefined } },
+      restoreDuringEdits,
+      -1,
+    ),
+  ],
+  [
+    2,
+    combine(
+      { ...UNHINDERED, call: { direction: 'pull', mode: 'live' }, app: { writeMs: 400 } },
+      restoreDuringPull,
+      12_000,
+    ),
+  ],
+  [
+    2,
+    combine(
+      {
+        ...UNHINDERED,
+        call: { direction: 'pull', mode: 'live', checkpoint: 'target' },
+        app: { writeMs: 400 },
+      },
+      restoreDuringPull,
+      12_000,
+    ),
+  ],
+);
+
 /** @param {any} generated */
-function applyCombination({ combination: earlier, laterCombination: later, ...generated }) {
+function applyCombination({
+  combination: earlier,
+  laterCombination: later,
+  orderCombination: last,
+  ...generated
+}) {
   const {
     timeline: steps = generated.timeline,
     backlogs = generated.backlogs,
     ...overrides
-  } = later ?? earlier;
+  } = later ?? last ?? earlier;
   const combined = { ...generated, timeline: steps, backlogs };
   for (const [name, fields] of Object.entries(overrides))
     combined[name] = { ...generated[name], ...fields };
@@ -667,6 +861,7 @@ export const situations = fc
     timeline,
     combination,
     laterCombination,
+    orderCombination,
   })
   .map(applyCombination)
   .map(toScenario)

@@ -687,6 +687,17 @@ function applyLaterPush({ laterPush, ...rest }) {
   return applyDisturbances({ ...rest, disturbances: [laterPush] });
 }
 
+/**
+ * Moves the generated `restoreDowntimeMs` into the `restore` steps.
+ *
+ * @param {any} generated
+ */
+function applyRestoreDowntime({ steps, restoreDowntimeMs, ...rest }) {
+  const withDowntime = (each) =>
+    each.type === 'restore' ? { ...each, durationMs: restoreDowntimeMs } : each;
+  return { ...rest, steps: steps.map(withDowntime) };
+}
+
 /** @type {fc.Arbitrary<any>} */
 export const soaks = fc
   .record({
@@ -714,6 +725,7 @@ export const soaks = fc
     fileTransfers: fc.array(fileTransfer, { maxLength: 1 }),
     delayedRevisions,
     laterPush,
+    restoreDowntimeMs: optional(60, 1000, 3000, 8000),
   })
   .map(applyCompression)
   .map(applyFilters)
@@ -726,4 +738,5 @@ export const soaks = fc
   .map(applyFiles)
   .map(applyLaterPush)
   .map(applyAutoCompaction)
+  .map(applyRestoreDowntime)
   .map((scenario) => JSON.parse(JSON.stringify(scenario)));

@@ -24,7 +24,6 @@ function getSender(path) {
   const endpoint = path.split('/')[2];
   // The directions share the requests for the server's ID and for the database's existence.
   if (!endpoint) return 'both';
-  // A pull sends `_revs_diff` to detect a restore.
-  if (endpoint === '_local' || endpoint === '_revs_diff') return 'either';
-  return endpoint === '_bulk_docs' ? 'push' : 'pull';
+  if (endpoint === '_local') return 'either';
+  return ['_revs_diff', '_bulk_docs'].includes(endpoint) ? 'push' : 'pull';
 }

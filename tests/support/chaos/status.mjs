@@ -48,13 +48,9 @@ export class StatusChecker {
     this.#missingUploads = missingAtStart.filter(({ direction }) => direction === 'push');
   }
 
-  get hasError() {
-    return Boolean(this.#previous.error);
-  }
-
   /** @param {number} time */
   hasErrorSince(time) {
-    return this.hasError || this.#errorEndedAt >= time;
+    return Boolean(this.#previous.error) || this.#errorEndedAt >= time;
   }
 
   /** @param {any} status The argument of a `status` event. */

@@ -139,6 +139,35 @@ export async function importDocs(db, { count, textBytes, prefix = '', photoBytes
 }
 
 /**
+ * Deletes the documents whose IDs start with a prefix.
+ *
+ * @param {any} db A PouchDB instance.
+ * @param {{ prefix: string }} step
+ */
+export async function deleteAll(db, { prefix }) {
+  const { rows } = await db.allDocs({ startkey: prefix, endkey: `${prefix}\uffff` });
+  await db.bulkDocs(rows.map(({ id, value }) => ({ _id: id, _rev: value.rev, _deleted: true })));
+}
+
+/**
+ * Creates a document at regular intervals, and deletes each when the next one exists.
+ *
+ * @param {(write: (db: any) => Promise<void>) => Promise<void>} write Runs one write.
+ * @param {{ count: number, intervalMs: number }} step
+ * @param {string} tag
+ */
+export async function runOutbox(write, { count, intervalMs }, tag) {
+  const editJob = (index, operation) =>
+    write((db) => edit(db, { id: `${tag}-${index}`, operation }, tag));
+  for (let index = 0; index < count; index++) {
+    await editJob(index, 'update');
+    await sleep(intervalMs / 2);
+    if (index > 0) await editJob(index - 1, 'delete');
+    await sleep(intervalMs / 2);
+  }
+}
+
+/**
  * Saves the next version of a draft at regular intervals.
  *
  * @param {(write: (db: any) => Promise<void>) => Promise<void>} write Runs one write.
@@ -197,15 +226,21 @@ export function deleteLosers(database, leaves) {
 /**
  * Saves a copy of a document with its files, and deletes the original.
  *
- * @param {any} db A PouchDB instance.
- * @param {{ id: string, newId: string, isOneCall?: boolean }} step
+ * @param {any} db
+ * @param {object} step
+ * @param {string} step.id
+ * @param {string} step.newId
+ * @param {boolean} [step.isOneCall]
+ * @param {boolean} [step.keepsOriginal] The original then only loses its files.
+ * @param {boolean} [step.removesFirst] The original then precedes its copy in the feed.
  */
-export async function rename(db, { id, newId, isOneCall }) {
-  const { _rev, ...original } = await db.get(id, { attachments: true });
-  const docs = [
-    { ...original, _id: newId },
-    { _id: id, _rev, _deleted: true },
-  ];
+export async function rename(db, { id, newId, isOneCall, keepsOriginal, removesFirst }) {
+  const { _rev, ...original } = db.adapter
+    ? await db.get(id, { attachments: true })
+    : documentToJson(id, db.docs.get(id).tree.winner(), { includeData: true });
+  const copy = { ...original, _id: newId };
+  const removal = { _id: id, _rev, ...(!keepsOriginal && { _deleted: true }) };
+  const docs = removesFirst ? [removal, copy] : [copy, removal];
   for (const call of isOneCall ? [docs] : docs.map((doc) => [doc])) await db.bulkDocs(call);
 }
 

@@ -1,5 +1,6 @@
 // Collects the bytes of one attachment as they arrive, checks them against the document's stub, and
 // converts them to the form that PouchDB stores.
+import { maxBytesWith } from '../../../http/size-limits.js';
 import {
   allocateBuffer,
   type BinaryData,
@@ -71,7 +72,7 @@ export class AttachmentBuffer {
    * Like {@link finish}, for a multipart part, which holds the bytes as the server stores them.
    *
    * @param encoding - The part's `Content-Encoding`, or an empty string.
-   * @throws if the bytes cannot be decompressed.
+   * @throws if the bytes cannot be decompressed, or then exceed their size limit.
    */
   async finishStored(stub: Attachment, encoding: string): Promise<ReceivedData> {
     if (!encoding || encoding === 'identity') {
@@ -81,7 +82,7 @@ export class AttachmentBuffer {
     }
     if (encoding !== 'gzip') throw new Error(`unknown encoding ${encoding}`);
     // Decompressing verifies gzip's own checksum, which also works if the digest is not CouchDB's.
-    const bytes = await gunzip(await this.#toBytes());
+    const bytes = await gunzip(await this.#toBytes(), maxBytesWith([stub]));
     const decoded = concatBinary([bytes], stub.content_type);
     const actual = { byteLength: byteLengthOf(decoded), digest: undefined };
     return { data: decoded, mismatch: findMismatch(stub, actual, true) };

@@ -78,8 +78,9 @@ export class AttachmentDownload {
     const { transport, sharedDownloads } = this.#options.source;
     const download = () => this.#fetchIntact(name, stub);
     // The app's `fetch` may return other data for each document.
-    if (transport.mayTransformBodies) return (await download()).data;
-    return sharedDownloads.fetch(stub, download);
+    const isShared = !transport.mayTransformBodies;
+    const origin = JSON.stringify([this.#doc._id, this.#doc._rev, name]);
+    return sharedDownloads.fetch(stub, download, { origin, isShared });
   }
 
   async #fetchIntact(name: string, stub: Attachment): Promise<ReceivedData> {
@@ -272,7 +273,11 @@ export class AttachmentDownload {
 
   #requestJson(path: string, init: Partial<AdapterInit>): Promise<Record<string, unknown>> {
     const settings = { headers: JSON_HEADERS, isAttachment: true };
-    return new StreamedRequest(OPERATION, this.#options).sendForJson(path, { ...init, settings });
+    const stubs = Object.values(this.#doc._attachments ?? {});
+    return new StreamedRequest(OPERATION, this.#options, stubs).sendForJson(path, {
+      ...init,
+      settings,
+    });
   }
 
   /** Its code prevents retries. */

@@ -41,7 +41,8 @@ export class BulkAttachmentRequest {
   constructor(docs: Doc[], context: DownloadContext) {
     this.#docsByRevision = new Map(docs.map((doc) => [revisionKey(revisionOf(doc)), doc]));
     this.#context = context;
-    this.#request = new StreamedRequest('Fetching attachments', context);
+    const stubs = docs.flatMap(attachmentsOf).map(([, stub]) => stub);
+    this.#request = new StreamedRequest('Fetching attachments', context, stubs);
   }
 
   send(path: string): Promise<void> {
@@ -68,7 +69,7 @@ export class BulkAttachmentRequest {
   }
 
   async #readMultipart(response: HttpResponse, contentType: string): Promise<void> {
-    const chunks = readChunks(response);
+    const chunks = readChunks(response, this.#request.maxBodyBytes);
     const parts: Part[] = [];
     const decodings: Promise<void>[] = [];
     const host: MultipartHost = {

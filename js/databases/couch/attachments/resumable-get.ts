@@ -85,7 +85,7 @@ export class ResumableGet {
 
   /** @param start - The bytes that need not be sent again. The server may ignore that. */
   #request(path: string, start?: AttachmentBuffer): Promise<GetResult> {
-    const request = new StreamedRequest(OPERATION, this.#context);
+    const request = new StreamedRequest(OPERATION, this.#context, [this.#stub]);
     const headers = start && { range: `bytes=${start.byteLength}-` };
     return request.send(path, { settings: { isAttachment: true, headers } }, async (response) => {
       const isRest = response.status === PARTIAL_CONTENT;
@@ -111,7 +111,8 @@ export class ResumableGet {
     const buffer = start ?? new AttachmentBuffer(this.#stub.length);
     try {
       await request.read(async (onData) => {
-        for await (const chunk of wholeBody ? [wholeBody] : readChunks(response)) {
+        const chunks = wholeBody ? [wholeBody] : readChunks(response, request.maxBodyBytes);
+        for await (const chunk of chunks) {
           onData(chunk.length);
           buffer.push(chunk);
           this.#hasReceivedData = true;

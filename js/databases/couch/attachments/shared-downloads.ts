@@ -1,34 +1,29 @@
-// Lets attachments with the same digest share a download, as in notes from one template.
-//
-// It refers to the latest downloads, which are mostly those that wait in the buffer to be written.
+// A bounded cache of the latest attachments, until a pull has caught up. With it, attachments with the
+// same digest share a download, as in notes from one template. It outlives an attempt, so the next one
+// does not repeat the downloads that were waiting behind a failure.
 import { type BinaryData, concatBinary, isBytes } from '../../../platform/binary.js';
 import { computeDigest } from '../../../platform/md5.js';
 import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc } from '../../../protocol/types.js';
-import { sleep } from '../../../util/async.js';
+import { totalStubBytes } from '../../common/attachments.js';
 import { isVerifiable, type ReceivedData, type VerifiableStub } from './integrity.js';
 
 /** A smaller attachment costs less in a bulk response than the GETs that sharing it may take. */
 const MIN_SHARED_BYTES = 32 * 1024;
 
-/** Outlasts the write of a batch, after which the next attachments are requested. */
-const RETENTION_MS = 10_000;
-
 /** In an outage, attachments would otherwise time out one after another. */
 const MAX_AWAITED_DOWNLOADS = 3;
 
 interface SharedDownload {
-  readonly digest: string;
   readonly byteLength: number;
   readonly result: Promise<ReceivedData>;
-  /** Aborts when the download is no longer shared. */
-  readonly controller: AbortController;
 }
 
 export class SharedDownloads {
   readonly #maxBufferBytes: number;
   /** The oldest first. */
-  #downloads: SharedDownload[] = [];
+  readonly #downloads = new Map<string, SharedDownload>();
+  #usedBytes = 0;
   #isClosed = false;
 
   constructor(maxBufferBytes: number) {
@@ -38,46 +33,58 @@ export class SharedDownloads {
   /**
    * Returns a copy of the data of an equal attachment, or else that of `download`.
    *
+   * @param options.origin - Identifies the revision and the name of the attachment.
+   * @param options.isShared - False if the download may depend on more than the stub.
    * @throws Only the error of this `download`. That of another may be about its document.
    */
-  async fetch(stub: Attachment, download: () => Promise<ReceivedData>): Promise<BinaryData> {
-    if (!isShareable(stub)) return (await download()).data;
+  async fetch(
+    stub: Attachment,
+    download: () => Promise<ReceivedData>,
+    { origin, isShared }: { origin: string; isShared: boolean },
+  ): Promise<BinaryData> {
+    const key = isShared && isShareable(stub) ? stub.digest : `${origin} ${stub.digest}`;
     for (let count = 0; count < MAX_AWAITED_DOWNLOADS; count += 1) {
-      const shared = this.#downloads.find((other) => other.digest === stub.digest);
+      const shared = this.#downloads.get(key);
       if (!shared) break;
       const received = await shared.result.catch(() => undefined);
       // A proxy may decrypt each attachment differently.
-      if (received && received.digest !== stub.digest) return (await download()).data;
-      const copy = received && (await copyIfUnchanged(received.data, stub));
+      if (received && key === stub.digest && received.digest !== key)
+        return this.fetch(stub, download, { origin, isShared: false });
+      const copy = received && (await copyIfUnchanged(received, stub));
       if (copy) return copy;
-      this.#remove(shared);
+      this.#remove(key, shared);
     }
     const result = download();
-    this.#add(stub, result);
+    this.#add(key, { byteLength: totalStubBytes([[origin, stub]]), result });
     return (await result).data;
+  }
+
+  clear(): void {
+    this.#downloads.clear();
+    this.#usedBytes = 0;
   }
 
   close(): void {
     this.#isClosed = true;
-    for (const shared of this.#downloads) this.#remove(shared);
+    this.clear();
   }
 
-  #add({ digest, length }: VerifiableStub, result: Promise<ReceivedData>): void {
+  #add(key: string, shared: SharedDownload): void {
     if (this.#isClosed) return;
-    for (const oldest of this.#downloads) {
-      const usedBytes = this.#downloads.reduce((sum, { byteLength }) => sum + byteLength, 0);
-      if (usedBytes + length <= this.#maxBufferBytes) break;
-      this.#remove(oldest);
+    this.#remove(key, this.#downloads.get(key));
+    for (const [oldestKey, oldest] of this.#downloads) {
+      if (this.#usedBytes + shared.byteLength <= this.#maxBufferBytes) break;
+      this.#remove(oldestKey, oldest);
     }
-    const shared = { digest, byteLength: length, result, controller: new AbortController() };
-    this.#downloads.push(shared);
-    const remove = () => this.#remove(shared);
-    result.then(() => sleep(RETENTION_MS, shared.controller.signal)).then(remove, remove);
+    this.#downloads.set(key, shared);
+    this.#usedBytes += shared.byteLength;
+    shared.result.catch(() => this.#remove(key, shared));
   }
 
-  #remove(shared: SharedDownload): void {
-    shared.controller.abort();
-    this.#downloads = this.#downloads.filter((other) => other !== shared);
+  #remove(key: string, shared: SharedDownload | undefined): void {
+    if (!shared || this.#downloads.get(key) !== shared) return;
+    this.#downloads.delete(key);
+    this.#usedBytes -= shared.byteLength;
   }
 }
 
@@ -105,10 +112,10 @@ function isShareable(stub: Attachment): stub is VerifiableStub {
 
 /** A wrapper or a listener may have changed a `Buffer` in place. A `Blob` is immutable. */
 async function copyIfUnchanged(
-  data: BinaryData,
-  stub: VerifiableStub,
+  { data, digest }: ReceivedData,
+  stub: Attachment,
 ): Promise<BinaryData | undefined> {
   if (!isBytes(data)) return concatBinary([data], stub.content_type);
   const copy = concatBinary([new Uint8Array(data)], stub.content_type);
-  return (await computeDigest(copy)) === stub.digest ? copy : undefined;
+  return (await computeDigest(copy)) === digest ? copy : undefined;
 }

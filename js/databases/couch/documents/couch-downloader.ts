@@ -90,7 +90,7 @@ export class CouchDownloader implements Downloader {
   }
 
   async #openJob(firstCount: number): Promise<Job<DocumentDownload>> {
-    const { source, pluginOptions, stats } = this.#context;
+    const { source, pluginOptions, stats, failures } = this.#context;
     const { readsLatest = false, batchSize } = this.#options;
     const [info, isCouchDB] = await Promise.all([
       this.#waitForInfo(firstCount),
@@ -105,6 +105,7 @@ export class CouchDownloader implements Downloader {
         concurrency: pluginOptions.concurrency,
         maxBufferBytes: maxBufferBytesOf(pluginOptions),
         reportedDocBytes: info && averageDocBytes(info),
+        maxDocs: batchSize,
         isCouchDB,
         // Multipart responses hold attachments as CouchDB stores them, which may be gzipped.
         allowsMultipart: (isCouchDB || readsLatest) && canGunzip(),
@@ -115,6 +116,7 @@ export class CouchDownloader implements Downloader {
       onItemFailure: (download, error) => download.recordFailure(error),
       batchSize,
       stats,
+      failures,
       signal: this.#options.signal,
     });
     return job;
@@ -135,7 +137,8 @@ export class CouchDownloader implements Downloader {
 
   /**
    * Ends the job if a restore may have removed its revisions, so that the feed is read again, as by
-   * PouchDB. Asking for them with `latest=true` would crash express-pouchdb (server-checks.ts).
+   * PouchDB. Asking for them with `latest=true` would crash express-pouchdb, because PouchDB
+   * throws an uncatchable error for a revision that a document lacks (pouchdb-merge).
    */
   #isFeedValid(job: Job<DocumentDownload>): boolean {
     try {
@@ -152,8 +155,6 @@ export class CouchDownloader implements Downloader {
     const isBulk = method === 'multipartAttachments' || method === 'inlineAttachments';
     if (isBulk && bulkGetPath) return this.#readAttachments(planned, bulkGetPath);
     if (attachment === undefined) return this.#readDocs(planned, job);
-    const { isNeeded } = this.#options;
-    if (isNeeded && planned.item.skipUnless(isNeeded)) return planned.report(planned.items);
     const outcome = await planned.item.fetchAttachment(attachment, { ...this.#context, planned });
     planned.report(planned.items, () => outcome);
   }
@@ -209,8 +210,7 @@ export class CouchDownloader implements Downloader {
       download.recordSharing(sharingDocs);
       const leaves = download.listLackingFiles();
       for (const lacking of leaves) onDownload?.({ type: 'filesExpected', lacking });
-      if (this.#options.defersFiles && leaves.some(({ isLarge }) => isLarge))
-        download.defer(leaves);
+      if (this.#options.skipsFiles && leaves.some(({ isLarge }) => isLarge)) download.skip(leaves);
     }
     onDownload?.({ type: 'documentsRead', count: downloads.length, byteCount });
     planned.report(downloads, ({ plannerOutcome }) => plannerOutcome, byteCount);
@@ -236,7 +236,7 @@ export class CouchDownloader implements Downloader {
 
   /** Downloads the attachments of a stored revision, in a job that passes the prefetched ones. */
   async #complete(doc: Doc): Promise<Doc | undefined> {
-    const { source, stats } = this.#context;
+    const { source, stats, failures } = this.#context;
     const stubs = attachmentsOf(doc);
     const revision = revisionOf(doc);
     const download = new DocumentDownload(toDocLeaves(revision), source);
@@ -250,6 +250,7 @@ export class CouchDownloader implements Downloader {
         planned.report(planned.items);
       },
       stats,
+      failures,
       signal: this.#options.signal,
     });
     await job.run(stubs);

@@ -25,7 +25,6 @@ import {
 } from '../../common/attachments.js';
 import {
   addOutcome,
-  type DownloaderOptions,
   type FetchResult,
   type RevisionRead,
   type Undelivered,
@@ -66,7 +65,7 @@ export class DocumentDownload {
   #attachmentError: unknown;
   #sharesAttachment = false;
   /** Set if the download has ended early. These files are then delivered instead of documents. */
-  #deferredFiles: LackingFiles[] | undefined;
+  #skippedFiles: LackingFiles[] | undefined;
 
   constructor({ id, leaves }: DocLeaves, source: Server) {
     this.#id = id;
@@ -95,7 +94,7 @@ export class DocumentDownload {
 
   /** What the planner has to know to choose the next request. */
   get plannerOutcome(): Outcome {
-    if (this.#deferredFiles) return 'done';
+    if (this.#skippedFiles) return 'done';
     if (this.#shortfall) return this.#shortfall;
     if (!this.lacksAttachments) return 'done';
     const stubs = this.#lacking.map(({ name, stub }): [string, Attachment] => [name, stub]);
@@ -114,9 +113,9 @@ export class DocumentDownload {
    */
   moveTo(result: FetchResult): void {
     const lacking = this.#lacking.find(({ isComplete }) => !isComplete);
-    if (this.#deferredFiles) {
-      for (const files of this.#deferredFiles)
-        result.undelivered.push({ reason: 'deferred', ...files });
+    if (this.#skippedFiles) {
+      for (const files of this.#skippedFiles)
+        result.undelivered.push({ reason: 'skipped', ...files });
     } else if (lacking) {
       result.undelivered.push(this.#describeFailure(revisionOf(lacking.doc)));
     } else if (this.#shortfall === 'error' || this.#shortfall === 'missing') {
@@ -171,16 +170,8 @@ export class DocumentDownload {
   }
 
   /** Ends the download without the attachments. */
-  defer(deferred: LackingFiles[]): void {
-    this.#deferredFiles = deferred;
-  }
-
-  /** Ends the download without a result if no attachment is needed, and returns whether it has. */
-  skipUnless(isNeeded: NonNullable<DownloaderOptions['isNeeded']>): boolean {
-    const digests = this.#lacking.map(({ stub }) => stub.digest);
-    if (isNeeded(this.#id, digests)) return false;
-    this.#deferredFiles = [];
-    return true;
+  skip(files: LackingFiles[]): void {
+    this.#skippedFiles = files;
   }
 
   /** Stores the intact data of a response with all attachments. */

@@ -95,7 +95,7 @@ export class ChangeBuffer {
   }
 
   /**
-   * Adds rows, and reports the new position. A row without a sequence gets the last one before it,
+   * Adds rows. A row without a sequence gets the last one before it,
    * so that a checkpoint is never ahead of the documents.
    *
    * @param seqOfLastRow - The `last_seq` of the response, if that is known to be the sequence of
@@ -105,7 +105,7 @@ export class ChangeBuffer {
    *   although the response has one. The same page would otherwise be read forever.
    */
   add(rows: RawFeedRow[], seqOfLastRow?: Seq, repeats?: Set<RawFeedRow>): void {
-    const { source, login, onPosition } = this.#options;
+    const { source, login } = this.#options;
     let seq = this.#lastSeq;
     const changes = rows.map((row, index) => {
       const isLastRow = index === rows.length - 1;
@@ -123,7 +123,6 @@ export class ChangeBuffer {
     if (this.#pendingOnServer !== null) {
       this.#pendingOnServer = Math.max(0, this.#pendingOnServer - newChanges.length);
     }
-    onPosition?.(seq);
     if (login) source.identity.recordFeedSeq(seq);
     this.#adaptToBodies(rows);
     this.#added.notifyAll();

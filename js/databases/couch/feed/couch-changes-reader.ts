@@ -20,6 +20,8 @@ const LARGE_PAGE_FACTOR = 2;
 /** The minimum time between two long polls, in case the server ends each one immediately. */
 const MIN_LONG_POLL_INTERVAL_MS = 1_000;
 
+const sizers = new WeakMap<object, PageSizer>();
+
 /** Starts a read whenever the buffer has no page. */
 export class CouchChangesReader implements ChangesReader {
   readonly #options: CouchReaderOptions;
@@ -35,7 +37,9 @@ export class CouchChangesReader implements ChangesReader {
   constructor(options: CouchReaderOptions) {
     const { changesOptions, since, batchSize } = options;
     const { isFiltered } = buildChangesRequest(changesOptions);
-    const sizer = new PageSizer(batchSize, isFiltered);
+    const { sizerKey = this } = options;
+    const sizer = sizers.get(sizerKey) ?? new PageSizer(batchSize, isFiltered);
+    sizers.set(sizerKey, sizer);
     const buffer = new ChangeBuffer(options, sizer, this.#updated);
     this.#options = options;
     this.#buffer = buffer;
@@ -153,7 +157,7 @@ class BacklogReader {
   async read(): Promise<void> {
     const { buffer } = this.#options;
     const largePage = buffer.totalCount > 0 ? await this.#planLargePage() : undefined;
-    await (largePage ? this.#tryLargePage(largePage) : this.#readPageWithRetries());
+    await (largePage ? this.#tryLargePage(largePage) : this.#readPageWithRepeats());
     if (!buffer.hasReachedEnd) return;
     this.#firstPage = undefined;
     this.#repeatedStart = undefined;
@@ -200,6 +204,7 @@ class BacklogReader {
       else if (pending !== null) buffer.setPendingOnServer(pending);
     } catch (error) {
       client.prepareReplacement(error);
+      this.#options.failures?.record('feed', error);
       source.capabilities.disable('largePages');
     } finally {
       this.#repeatedStart?.endResponse();
@@ -207,22 +212,21 @@ class BacklogReader {
   }
 
   /** The rows of a truncated response are kept, and the next try continues after them. */
-  #readPageWithRetries(): Promise<void> {
+  async #readPageWithRepeats(): Promise<void> {
     const { buffer, client } = this.#options;
     const countBefore = buffer.totalCount;
-    return client.withRetries('page', () => {
-      // A large page would be truncated too.
-      if (buffer.totalCount > countBefore) this.#firstPage = undefined;
-      return this.#readPage();
-    });
+    const isComplete = await client.withRepeats('page', () => this.#readPage().then(() => true));
+    // A large page would be truncated too.
+    if (!isComplete && buffer.totalCount > countBefore) this.#firstPage = undefined;
   }
 
   async #readPage(): Promise<void> {
-    const { buffer, sizer, isFiltered, onPosition } = this.#options;
+    const { buffer, sizer, isFiltered } = this.#options;
     const countBefore = buffer.totalCount;
     const startedAt = performance.now();
+    const size = sizer.nextPage(buffer.distinctCount);
     const { results, lastSeq, pending } = await this.#fetch({
-      ...sizer.nextPage(buffer.distinctCount),
+      ...size,
       since: buffer.lastSeq,
       hasBuiltinQuery: sizer.hasFallenBack,
     });
@@ -233,9 +237,10 @@ class BacklogReader {
     buffer.setPendingOnServer(pending);
     const rowCount = buffer.totalCount - countBefore;
     sizer.grow(rowCount, performance.now() - startedAt);
+    // Some servers always report that nothing is pending.
+    const isLast = seqOfLastRow !== undefined && pending === 0 && rowCount < size.limit;
     if (rowCount === 0) buffer.markEnd(lastSeq);
-    else if (seqOfLastRow !== undefined && pending === 0) buffer.markEnd();
-    onPosition?.(buffer.lastSeq);
+    else if (isLast) buffer.markEnd();
   }
 
   /** Returns the response, without the rows that were added to the buffer while it arrived. */
@@ -340,7 +345,8 @@ class LiveReader {
       if (interruption) onReconnect?.(interruption);
 
       const startedAt = performance.now();
-      const { results, lastSeq, pending } = (await this.#tryLongPoll()) ?? (await this.#poll());
+      const response = (await this.#tryLongPoll()) ?? (await this.#poll());
+      const { results, lastSeq, pending } = response;
       this.#addRows(results);
       buffer.setPendingOnServer(pending);
       const rowCount = buffer.totalCount - countBefore;
@@ -389,7 +395,8 @@ class LiveReader {
   /** Requests the changes that exist now, without waiting for any. */
   async #poll(): Promise<ChangesResponse> {
     const { client } = this.#options;
-    return client.parse(await client.withRetries('poll', () => this.#send()));
+    const poll = async () => client.parse(await this.#send());
+    return (await client.withRepeats('poll', poll)) ?? this.#poll();
   }
 
   async #send(longPoll?: Pick<FeedRequest, 'isLongPoll' | 'signal'>): Promise<unknown> {

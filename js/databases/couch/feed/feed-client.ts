@@ -1,14 +1,20 @@
-// Sends the requests for a changes feed, and passes on their rows while the response arrives. Pages
-// and polls are retried by the rule of http/retry.ts.
+// Sends the requests for a changes feed, and passes on their rows while the response arrives. The
+// planner repeats a page or a poll that fails.
 //
 // A `fetch` or proxy that buffers responses shows no progress until they are complete, so what is
 // learned about their timeouts outlives the attempt.
 import { badShapeError, hasStatus, type RequestContext } from '../../../core/errors.js';
 import { CutoffError, parseJsonResponse, streamText } from '../../../http/body.js';
 import { Deadline } from '../../../http/deadline.js';
-import { isPermanent, isThrottled, isTimeout, mayBeOutage } from '../../../http/error-classes.js';
+import {
+  hasErrorClass,
+  isPermanent,
+  isThrottled,
+  isTimeout,
+  mayBeOutage,
+} from '../../../http/error-classes.js';
 import type { EarlyResults } from '../../../http/results-parser.js';
-import { type FailedTry, withRetries } from '../../../http/retry.js';
+import { retryAfterOf } from '../../../http/retry-after.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
 import {
   buildChangesPath,
@@ -26,10 +32,7 @@ import { getProperty } from '../../../util/guards.js';
 import type { Interruption } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import { type ChangeBuffer, type CouchReaderOptions, feedContextOf } from './change-buffer.js';
-import type { PageSizer, RequestKind } from './page-sizer.js';
-
-/** A feed that has caught up has no work to lose, and the app waits to hear of an outage. */
-const MAX_TRIES = { page: 4, poll: 1 };
+import type { FailedTry, PageSizer, RequestKind } from './page-sizer.js';
 
 /**
  * Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`.
@@ -100,30 +103,36 @@ export class FeedClient {
   }
 
   /**
-   * Runs `request` until it succeeds. The rows of a truncated response count as progress.
+   * Runs `request` until it succeeds, or another request has to follow instead.
    *
+   * @returns `undefined` if a truncated response has added rows, or if requests have fallen back.
    * @throws The error of the last try.
    */
-  withRetries<T>(kind: RequestKind, request: () => Promise<T>): Promise<T> {
-    const { source, buffer, pollRequested, log, signal } = this.#options;
-    let rowCount = 0;
-    const countedRequest = () => {
+  withRepeats<T>(kind: RequestKind, request: () => Promise<T>): Promise<T | undefined> {
+    const { source, buffer, login, failures, signal } = this.#options;
+    if (login && !login.isAccepted) return request();
+    let tries = 0;
+    const tryRequest = async () => {
       const throttling = this.#throttling;
       this.#throttling = undefined;
-      rowCount = buffer.totalCount;
-      return throttling ? Promise.reject(throttling.error) : request();
+      const rowCount = buffer.totalCount;
+      try {
+        if (throttling) throw throttling.error;
+        return await request();
+      } catch (error) {
+        // After a 401, any other request would count as another failed login.
+        if (signal.aborted || hasStatus(error, 401)) throw error;
+        tries += 1;
+        const isRefused = isPermanent(error) || hasErrorClass(error, 'rejected', 'tooLarge');
+        const isLast = isRefused || Boolean(failures?.isLasting('feed'));
+        const hasFallenBack = await this.#adapt(kind, { error, tries, isLast });
+        const isNewRequest = hasFallenBack || buffer.totalCount > rowCount;
+        if (!isNewRequest || retryAfterOf(error) !== undefined) throw error;
+        failures?.record('feed', error);
+        return undefined;
+      }
     };
-    return withRetries(countedRequest, {
-      kind: 'feed',
-      maxTriesOf: (error) =>
-        isThrottled(error) || isPermanent(error) ? undefined : MAX_TRIES[kind],
-      hasProgressed: () => buffer.totalCount > rowCount,
-      adapt: (failedTry) => this.#adapt(kind, failedTry),
-      retryRequested: pollRequested,
-      liveness: source.liveness,
-      log,
-      signal,
-    });
+    return source.withRepeats(tryRequest, { kind: 'feed', failures, signal });
   }
 
   /**
@@ -173,9 +182,8 @@ export class FeedClient {
   }
 
   async #adapt(kind: RequestKind, failedTry: FailedTry): Promise<boolean> {
-    const { source, sizer, login, log } = this.#options;
+    const { source, sizer, log } = this.#options;
     const { error } = failedTry;
-    if (login && !login.isAccepted) throw error;
     // PouchDB has no timeout, so it would have waited for a server that is only slow.
     if (kind === 'page' && sizer.isBuiltin(kind) && isTimeout(error)) {
       if (!(await source.liveness.isResponding())) throw error;
@@ -192,8 +200,7 @@ export class FeedClient {
   #recordFailure({ isLongPoll, signal }: FeedRequest, error: unknown): void {
     const { liveness } = this.#options.source;
     const wasOutage = !signal?.aborted && mayBeOutage(error);
-    this.#interruption = { wasOutage: wasOutage || Boolean(this.#interruption?.wasOutage) };
-    if (wasOutage) liveness.recordInterruption();
+    this.#interruption = { outageError: wasOutage ? error : this.#interruption?.outageError };
     if (isLongPoll && isTimeout(error)) bufferingOrigins.add(liveness.origin);
   }
 
@@ -233,7 +240,7 @@ export class FeedClient {
   }
 
   #createEarlyResults(request: FeedRequest, signal: AbortSignal): EarlyResults {
-    const { source, buffer, stats } = this.#options;
+    const { buffer, stats, failures } = this.#options;
     return {
       // A retry continues after the last sequence, so rows after it would be read twice.
       canEndWith: (row) => isSeq(getProperty(row, 'seq')),
@@ -244,7 +251,7 @@ export class FeedClient {
         // A `fetch` that ignores the signal keeps delivering rows that have been requested again.
         if (signal.aborted) return;
         if (!rows.every(isRawFeedRow)) throw badShapeError(this.#context, 'a row has no `changes`');
-        source.liveness.clock.recordSuccess('feed');
+        failures?.recordSuccess('feed');
         request.onRows(rows);
         stats.recordBytesReceived(textLength);
       },

@@ -6,7 +6,6 @@
 // until then. So those pages start at PouchDB's size, and only grow as far as the search is fast.
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';
 import { isNetworkError, isThrottled, isTimeout } from '../../../http/error-classes.js';
-import type { FailedTry } from '../../../http/retry.js';
 import type { PageParams } from '../../../protocol/changes.js';
 import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../../common/changes-reader.js';
 
@@ -29,13 +28,21 @@ const TARGET_FILTERED_PAGE_MS = 3_000;
 const DEFAULT_SEQ_INTERVAL = 250;
 
 /** A network error may be a 429 without CORS headers, which smaller pages would make worse. */
-const TRIES_BEFORE_HALVING = 3;
+const TRIES_BEFORE_HALVING = 2;
 
 /** A server that throttles gets more tries, because small pages mean more requests. */
 const THROTTLED_TRIES_BEFORE_FALLBACK = 5;
 
 /** Pages are read until a feed has caught up, and polls after that. */
 export type RequestKind = 'page' | 'poll';
+
+export interface FailedTry {
+  error: unknown;
+  /** The number of tries so far, including this one. */
+  tries: number;
+  /** The request will not be repeated. */
+  isLast: boolean;
+}
 
 type PageSize = Pick<PageParams, 'limit' | 'seqInterval'>;
 

@@ -18,8 +18,6 @@ const OPTIONAL_INFO_WAIT_MS = 5_000;
 export interface InfoCacheOptions extends Connection {
   client: HttpClient;
   requests: MetadataRequests;
-  /** Receives each result. */
-  onInfo: (info: DatabaseInfo) => void;
 }
 
 export class InfoCache {
@@ -113,7 +111,7 @@ export class InfoCache {
     const mayCreate = this.#mayCreate;
     const response = this.#skipsSetup
       ? await requests.getOptional(endpoint.baseUrl, OPERATION, OPTIONAL_RETRY_MS)
-      : await requests.getWithRetries(endpoint.baseUrl, { operation: OPERATION });
+      : await requests.getWithRepeats(endpoint.baseUrl, { operation: OPERATION });
     const { status } = response;
     if (status === 401 && this.#skipsSetup && isRefusalFinal)
       capabilitiesOf(pouch).disable('optionalInfo');
@@ -146,7 +144,6 @@ export class InfoCache {
     const info = parseDatabaseInfo(body);
     this.#latest = info;
     if (info.update_seq !== undefined) this.#options.requests.recordInfo();
-    this.#options.onInfo(info);
     return info;
   }
 }

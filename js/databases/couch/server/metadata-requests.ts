@@ -4,13 +4,13 @@ import { readText, responseError } from '../../../http/body.js';
 import type { HttpClient } from '../../../http/client.js';
 import { isThrottled } from '../../../http/error-classes.js';
 import type { Health } from '../../../http/liveness.js';
-import { withRetries } from '../../../http/retry.js';
 import { createHeadersLike, type HttpResponse, type RequestSettings } from '../../../http/types.js';
 import type { HttpOrigin } from '../../../pouchdb-internals/builtin-code.js';
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import { documentPath } from '../../../protocol/paths.js';
 import { createChildController, sleep } from '../../../util/async.js';
 import { adapterHeadersOf, type Endpoint } from '../../common/private-adapter.js';
+import type { Database } from '../../database.js';
 
 /** How long a request is retried if the replication can continue without it. */
 export const OPTIONAL_RETRY_MS = 2_000;
@@ -23,12 +23,17 @@ export interface Connection {
   log: Log;
 }
 
+interface MetadataOptions extends Connection {
+  client: HttpClient;
+  database: Pick<Database, 'withRepeats'>;
+}
+
 export class MetadataRequests {
-  readonly #options: Connection & { client: HttpClient };
+  readonly #options: MetadataOptions;
   /** The database once `GET /db` has worked. Until then a checkpoint, which PouchDB reads too. */
   #probeUrl: string | undefined;
 
-  constructor(options: Connection & { client: HttpClient }) {
+  constructor(options: MetadataOptions) {
     this.#options = options;
   }
 
@@ -68,23 +73,24 @@ export class MetadataRequests {
     return this.#options.client.fetch(url, { headers, credentials: 'include', settings });
   }
 
-  /** Returns the response unless its status is 5xx or asks for a retry. */
-  getWithRetries(
+  /** Returns the response unless its status is 5xx or 401, or asks for a delay. */
+  getWithRepeats(
     url: string,
     settings: RequestSettings & { operation: string },
     signal = this.#options.client.signal,
   ): Promise<HttpResponse> {
+    const { client, database } = this.#options;
+    const { operation, isOptional } = settings;
     const request = async () => {
       const response = await this.#get(url, settings);
-      if (response.status < 500 && !isThrottled(response)) return response;
-      throw responseError(response, await readText(response), {
-        operation: settings.operation,
-        url,
-      });
+      // A gateway may refuse an optional request with any token.
+      const isRefused = response.status === 401 && !isOptional;
+      if (response.status < 500 && !isThrottled(response) && !isRefused) return response;
+      throw responseError(response, await readText(response), { operation, url });
     };
     // The app need not hear of a request that the replication can do without.
-    const liveness = settings.isOptional ? undefined : this.#options.client.liveness;
-    return withRetries(request, { kind: 'info', signal, log: this.#options.log, liveness });
+    const failures = isOptional ? undefined : client.liveness.sharedFailures;
+    return database.withRepeats(request, { kind: 'info', failures, signal });
   }
 
   /** Sends a GET that the replication can do without, and retries it for at most `retryMs`. */
@@ -92,7 +98,7 @@ export class MetadataRequests {
     const deadline = createChildController(this.#options.client.signal);
     void sleep(retryMs, deadline.signal).then(() => deadline.abort());
     try {
-      return await this.getWithRetries(url, { operation, isOptional: true }, deadline.signal);
+      return await this.getWithRepeats(url, { operation, isOptional: true }, deadline.signal);
     } finally {
       deadline.abort();
     }

@@ -1,6 +1,6 @@
 // The connection to one database on a server, and what is known about both. The feed, downloads and
 // uploads of couch-database.ts send their requests through it.
-import { hasStatus, hideMisparsedUrl, messageOf } from '../../../core/errors.js';
+import { hideMisparsedUrl, messageOf } from '../../../core/errors.js';
 import { RestartRequiredError } from '../../../core/restarts.js';
 import type { StatsCollector } from '../../../core/stats.js';
 import { hasTrapped } from '../../../engine/trap-guard.js';
@@ -110,10 +110,9 @@ export abstract class Server extends BaseRemoteDatabase {
       (url, init) => this.identity.earlierResponseTo(url) ?? client.fetch(url, init),
     );
 
-    const requests = new MetadataRequests({ ...options, client });
-    const onInfo = (info: DatabaseInfo) => this.recordPurgeCount(info);
+    const requests = new MetadataRequests({ ...options, client, database: this });
     this.metadata = requests;
-    this.infoCache = new InfoCache({ ...options, client, requests, onInfo });
+    this.infoCache = new InfoCache({ ...options, client, requests });
     this.identity = new Identity({
       ...options,
       adapter: this.adapter,
@@ -184,16 +183,9 @@ export abstract class Server extends BaseRemoteDatabase {
    */
   async requestJson(path: string, request: JsonRequest): Promise<Record<string, unknown>> {
     const { method, body, ...settings } = request;
-    try {
-      const response = await this.fetch(path, { ...(method && { method, body }), settings });
-      const text = await readText(response);
-      const context = { operation: request.operation, url: this.baseUrl };
-      return parseJsonResponse(response, text, context);
-    } catch (error) {
-      // The database may have been deleted, and may be restored before the request is retried.
-      if (request.isUpload && hasStatus(error, 404)) this.liveness.recordInterruption();
-      throw error;
-    }
+    const response = await this.fetch(path, { ...(method && { method, body }), settings });
+    const context = { operation: request.operation, url: this.baseUrl };
+    return parseJsonResponse(response, await readText(response), context);
   }
 
   /**
@@ -238,10 +230,6 @@ export abstract class Server extends BaseRemoteDatabase {
 
   override optionalInfo(): Promise<DatabaseInfo | undefined> {
     return this.infoCache.readOptional();
-  }
-
-  prefetchInfo(): void {
-    this.infoCache.prefetch();
   }
 
   forgetInfo(): void {

@@ -18,7 +18,7 @@ import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get-results.
 import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/revisions.js';
 import type { Attachment, Doc, LackingFiles } from '../../../protocol/types.js';
 import { toLackingFiles, totalStubBytes } from '../../common/attachments.js';
-import type { WriteRequest } from '../../common/write.js';
+import type { LookupRequest } from '../../common/write.js';
 import { lookUp } from '../job.js';
 import type { Server } from '../server/server.js';
 import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.js';
@@ -49,7 +49,7 @@ type NamedAttachment = [name: string, attachment: Attachment];
 export async function copyWithStubs(
   docs: Doc[],
   target: Server,
-  request: WriteRequest,
+  request: LookupRequest,
 ): Promise<Map<Doc, Doc>> {
   const copies = new Map<Doc, Doc>();
   // The app's `fetch` only knows PouchDB's uploads, in which every attachment has data.
@@ -59,7 +59,10 @@ export async function copyWithStubs(
     const candidates = await selectCandidates(docs, target, request);
     if (candidates.size === 0 || !(await target.isCouchDB())) return copies;
     if (request.signal.aborted) return copies;
-    const leaves = await fetchLeaves(Array.from(candidates.keys()), target);
+    const leaves = await fetchLeaves(
+      Array.from(candidates.keys(), ({ _id }) => _id),
+      target,
+    );
     for (const [doc, attachments] of candidates) {
       const base = leaves.find((leaf) => isBaseOf(doc, leaf));
       if (!base) continue;
@@ -87,7 +90,7 @@ export function removeCopies(copies: Map<Doc, Doc>, id: string): void {
 async function selectCandidates(
   docs: Doc[],
   target: Server,
-  request: WriteRequest,
+  request: LookupRequest,
 ): Promise<Map<Doc, NamedAttachment[]>> {
   const candidates = new Map<Doc, NamedAttachment[]>();
   for (const doc of docs) {
@@ -96,7 +99,7 @@ async function selectCandidates(
     const parent = await request.readAncestor?.({ id: doc._id, rev: parentRev });
     const inherited = parent ? sharedWith(parent, attachmentsOf(doc)) : attachmentsOf(doc);
     if (!isWorthLookup(doc, inherited)) continue;
-    const hasOneReplica = (await target.infoCache.cached())?.cluster?.n === 1;
+    const hasOneReplica = (await target.optionalInfo())?.cluster?.n === 1;
     const attachments = hasOneReplica ? inherited : await neverReplaced(doc, inherited, request);
     if (isWorthLookup(doc, attachments)) candidates.set(doc, attachments);
   }
@@ -107,7 +110,7 @@ async function selectCandidates(
 async function neverReplaced(
   doc: Doc,
   attachments: NamedAttachment[],
-  { readAncestor, signal }: WriteRequest,
+  { readAncestor, signal }: LookupRequest,
 ): Promise<NamedAttachment[]> {
   const history = historyOf(doc);
   const isStemmed = history.length !== doc._revisions?.start;
@@ -142,9 +145,8 @@ function sharedWith(ancestor: Doc, attachments: NamedAttachment[]): NamedAttachm
 }
 
 /** For an entry without `rev`, `_bulk_get` only returns leaves. */
-async function fetchLeaves(docs: Doc[], target: Server): Promise<Doc[]> {
-  const ids = new Set(docs.map(({ _id }) => _id));
-  const entries = Array.from(ids, (id) => ({ id }));
+export async function fetchLeaves(ids: string[], target: Server): Promise<Doc[]> {
+  const entries = Array.from(new Set(ids), (id) => ({ id }));
   const response = await lookUp(target, 'uploadBases', entries, {
     operation: OPERATION,
     timeoutMs: LOOKUP_TIMEOUT_MS,
@@ -166,7 +168,7 @@ function isBaseOf(doc: Doc, leaf: Doc): boolean {
 async function copyOntoBase(
   doc: Doc,
   base: { rev: string; stubs: NamedAttachment[] },
-  { readAncestor, signal }: WriteRequest,
+  { readAncestor, signal }: LookupRequest,
 ): Promise<Doc | undefined> {
   const history = historyOf(doc);
   const distance = history.indexOf(base.rev);
@@ -213,7 +215,7 @@ async function findMatchingStubs(
  */
 export async function findLargeUploads(
   target: Server,
-  request: WriteRequest,
+  request: LookupRequest,
 ): Promise<LackingFiles[]> {
   const candidates = request.docs.filter(
     (doc) => doc._attachments && toLackingFiles(doc, attachmentsOf(doc)).isLarge,

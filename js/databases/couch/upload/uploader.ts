@@ -3,7 +3,6 @@
 //
 // Attachments that the server has are sent as stubs. If that fails, the document is sent as PouchDB
 // would send it, before any later one.
-import { isDenial } from '../../../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
 import { RestartRequiredError } from '../../../core/restarts.js';
 import { isPermanent } from '../../../http/error-classes.js';
@@ -25,7 +24,7 @@ import { copyWithStubs, removeCopies } from './upload-stubs.js';
 
 const OPERATION = 'Writing documents';
 
-/** Ends a job, so that the next one sends the original of a copy, or leaves out the deletions. */
+/** Ends a job whose remaining items are no longer those to send. */
 class OutdatedJobError extends Error {}
 
 type UploadJob = Job<WholeDocument>;
@@ -33,10 +32,10 @@ type PlannedUpload = PlannedRequest<WholeDocument>;
 
 export function createUploadFunction(target: Server, settings: TransferSettings): WriteFunction {
   return async (tally, request) => {
-    const stubCopies = await copyWithStubs(tally.unsent.flat(), target, request);
+    const stubCopies = await copyWithStubs(tally.documents.flat(), target, request);
     const upload = new Upload({ ...settings, ...request, target, tally, stubCopies });
     const batchSize = settings.options.batch_size ?? BUILTIN_BATCH_SIZE;
-    for (const documents of splitAtDesignDocs(tally.unsent, batchSize))
+    for (const documents of splitAtDesignDocs(tally.documents, batchSize))
       await upload.sendInOrder(documents);
   };
 }
@@ -54,21 +53,22 @@ interface UploadOptions extends TransferSettings, WriteRequest {
 /** The upload of one group of documents. It records the responses in their tally. */
 class Upload {
   readonly #options: UploadOptions;
-  /** The documents that were sent again after an error row. */
-  readonly #retriedDocs = new Set<Doc>();
+  /** The removals that wait for a later request. */
+  readonly #waiting = new Set<WholeDocument>();
   readonly #encoder = new UploadEncoder();
 
   constructor(options: UploadOptions) {
     this.#options = options;
   }
 
-  /** Each round resolves documents, or removes copies with stubs. */
+  /** Each further round has fewer documents, or fewer copies with stubs. */
   async sendInOrder(documents: WholeDocument[]): Promise<void> {
     const { tally, stubCopies, signal, log } = this.#options;
-    const remaining = () => documents.filter((leaves) => tally.maySend(leaves));
-    while (remaining().length > 0) {
+    const remaining = () =>
+      documents.filter((leaves) => tally.isUnresolved(leaves[0]) && !this.#waiting.has(leaves));
+    while (remaining().length > 0 && !tally.hasFailed) {
       try {
-        await this.#runJob(remaining());
+        return await this.#runJob(remaining());
       } catch (error) {
         if (error instanceof OutdatedJobError) continue;
         const hasStubs = remaining().some(([doc]) => stubCopies.has(doc));
@@ -87,55 +87,61 @@ class Upload {
   }
 
   async #runJob(documents: WholeDocument[]): Promise<void> {
-    const { target, tally, stubCopies, isLowPriority = false, stats, signal } = this.#options;
+    const {
+      target,
+      tally,
+      stubCopies,
+      isLowPriority = false,
+      stats,
+      failures,
+      signal,
+    } = this.#options;
     const job: UploadJob = new Job({
       server: target,
       settings: { kind: 'write', isLowPriority },
       sizeOf: (leaves) =>
         leaves.reduce((sum, doc) => sum + this.#encoder.measure(stubCopies.get(doc) ?? doc), 0),
-      send: async (request) => {
-        const isCurrent = request.items.every((leaves) => tally.maySend(leaves));
-        if (isCurrent) await this.#send(job, request);
-        else job.end(new OutdatedJobError());
-      },
+      send: (request) => this.#send(job, request),
       onItemFailure: (leaves, error) => {
         if (stubCopies.has(leaves[0])) this.#discardCopies(job, leaves);
         else tally.recordFailure(leaves, error);
       },
       stats,
+      failures,
       signal,
     });
     await job.run(documents);
   }
 
   async #send(job: UploadJob, request: PlannedUpload): Promise<void> {
-    const { target, tally, stubCopies, stats } = this.#options;
-    const { failureCount } = target;
-    const docs = request.items.flat();
-    const rejections = await this.#postBulkDocs(job, request);
+    const { tally, stubCopies, stats } = this.#options;
+    const docs = (await tally.select(request.items)).flat();
+    if (docs.length === 0) {
+      for (const leaves of request.items) this.#waiting.add(leaves);
+      return job.end(new OutdatedJobError());
+    }
+    const rejections = await this.#postBulkDocs(job, request, docs);
     const rejectedDocs = selectRejected(docs, rejections);
-    const hasRejectedCopy = rejectedDocs.some((doc) => stubCopies.has(doc));
-    // One error row does not show that a document keeps failing, so later ones wait for a retry.
-    const errorRows = rejections.filter((row) => !isDenial(row));
-    const hasNewError = selectRejected(docs, errorRows).some((doc) => !this.#retriedDocs.has(doc));
-
-    if (hasRejectedCopy || hasNewError) {
+    if (rejectedDocs.some((doc) => stubCopies.has(doc))) {
       // The other rejections may follow from that one, so those documents are sent again too.
       const acceptedDocs = docs.filter((doc) => !rejectedDocs.includes(doc));
-      tally.recordUpload(acceptedDocs, [], failureCount);
+      tally.recordResponse(acceptedDocs, []);
       stats.recordRetry();
-      if (hasRejectedCopy) this.#discardCopies(job, rejectedDocs);
-      else for (const doc of rejectedDocs) this.#retriedDocs.add(doc);
-    } else {
-      tally.recordUpload(docs, rejections, failureCount);
+      return this.#discardCopies(job, rejectedDocs);
     }
-    request.report(request.items, ([doc]) => (tally.isUnresolved(doc) ? 'error' : 'done'));
+    tally.recordResponse(docs, rejections);
+    if (tally.hasFailed) job.end(new OutdatedJobError());
+    else request.report(request.items);
   }
 
   /** Returns the results of the rejected documents. */
-  async #postBulkDocs(job: UploadJob, request: PlannedUpload): Promise<BulkDocsResult[]> {
+  async #postBulkDocs(
+    job: UploadJob,
+    request: PlannedUpload,
+    originals: Doc[],
+  ): Promise<BulkDocsResult[]> {
     const { target, wrapUpload, stubCopies, stats, signal } = this.#options;
-    const docs = request.items.flat().map((doc) => stubCopies.get(doc) ?? doc);
+    const docs = originals.map((doc) => stubCopies.get(doc) ?? doc);
     const send: SendUpload = async ({ body: content, headers }) => {
       const body = Array.isArray(content) ? content.join('') : content;
       const settings = { operation: OPERATION, isUpload: true, headers };

@@ -245,3 +245,35 @@ test('delivers no results early if the complete body arrives quickly', async (t)
   assert.equal(await streamText(response, () => {}, { onResults }), body);
   assert.equal(onResults.mock.callCount(), 0);
 });
+
+test('finds the elements if chunks end inside escapes and characters', async () => {
+  const results = BULK_GET_RESULTS.slice(0, 20);
+  const response = createChunkedResponse(JSON.stringify({ results }), 1);
+  const earlyResults = [];
+
+  await streamSlowly(response, () => {}, { onResults: (part) => earlyResults.push(...part) });
+
+  assert.deepEqual(earlyResults, results);
+});
+
+test('checks each row once while it waits for one that canEndWith() accepts', async () => {
+  const rows = makeRows(500, (index) => index === 499);
+  const response = createChunkedResponse(formatChanges(rows), 100);
+  const canEndWith = mock.fn((row) => row.seq !== null);
+
+  await streamSlowly(response, () => {}, { onResults() {}, canEndWith });
+
+  assert.equal(canEndWith.mock.callCount(), rows.length);
+});
+
+test('does not count delivered elements toward the size limit', async () => {
+  const body = BULK_GET_BODIES['all results on one line'];
+  const read = (earlyResults) =>
+    streamText(createChunkedResponse(body, BULK_GET_CHUNK_BYTES), () => {}, earlyResults, 5_000);
+  const delivered = [];
+
+  const remainingText = await read({ onResults: (results) => delivered.push(...results) });
+
+  assert.deepEqual([...delivered, ...JSON.parse(remainingText).results], BULK_GET_RESULTS);
+  await assert.rejects(read(undefined), { code: 'fast_sync_response_too_large' });
+});

@@ -1,0 +1,45 @@
+// Finds the edits that take a file away from the target. The app may have moved it to another
+// document, so like deletions, they must not arrive without that one.
+import { isDesignDocId } from '../../protocol/paths.js';
+import { attachmentsOf, generationOf, isCompressibleType } from '../../protocol/revisions.js';
+import type { Attachment, Doc } from '../../protocol/types.js';
+import { groupBy } from '../../util/lists.js';
+
+type NamedAttachment = [name: string, attachment: Attachment];
+
+/** What an edit does to the attachments that the target has. `unknown` if it cannot be read. */
+export type Removal = 'removes' | 'replaces' | 'unknown';
+
+/** Returns `undefined` if the target cannot be read. Never rejects. */
+export type ReadCurrent = (ids: string[]) => Promise<Doc[] | undefined>;
+
+/** Returns the documents that drop an attachment, by their IDs. */
+export async function findRemovals(
+  docs: Doc[],
+  readCurrent: ReadCurrent,
+): Promise<Map<string, Removal>> {
+  const isEdit = ({ _id, _rev }: Doc) => generationOf(_rev) > 1 && !isDesignDocId(_id);
+  const ids = Array.from(new Set(docs.filter(isEdit).map(({ _id }) => _id)));
+  const current = ids.length > 0 ? await readCurrent(ids) : [];
+  if (!current) return new Map(ids.map((id) => [id, 'unknown']));
+
+  const leavesById = groupBy(docs, ({ _id }) => _id);
+  const removals = new Map<string, Removal>();
+  for (const doc of current) {
+    const before = attachmentsOf(doc);
+    const after = leavesById.get(doc._id)?.flatMap(attachmentsOf) ?? [];
+    if (!hasAll(after, before))
+      removals.set(doc._id, hasAll(before, after) ? 'removes' : 'replaces');
+  }
+  return removals;
+}
+
+function hasAll(attachments: NamedAttachment[], wanted: NamedAttachment[]): boolean {
+  return wanted.every((file) => attachments.some((other) => isSameFile(file, other)));
+}
+
+/** CouchDB's digest of a compressible type differs from PouchDB's. */
+function isSameFile([name, file]: NamedAttachment, [otherName, other]: NamedAttachment): boolean {
+  if (file.digest === other.digest) return true;
+  return name === otherName && isCompressibleType(file.content_type);
+}

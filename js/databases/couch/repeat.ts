@@ -1,0 +1,41 @@
+// Lets the planner repeat a request that cannot be split, such as that for a page of the feed.
+import type { RepeatOptions } from '../database.js';
+import { Job } from './job.js';
+import type { Server } from './server/server.js';
+
+/**
+ * Runs `request` until it succeeds, or the planner gives up. The first try does not wait for the
+ * planner, so the first requests of a replication keep their order.
+ *
+ * @throws The error of the last try.
+ */
+export async function sendWithRepeats<T>(
+  server: Server,
+  request: () => Promise<T>,
+  { kind, ...options }: RepeatOptions,
+): Promise<T> {
+  let latest = request();
+  const hasFailed = await latest.then(
+    () => false,
+    () => true,
+  );
+  if (!hasFailed) options.failures?.recordSuccess(kind);
+  if (!hasFailed || options.signal.aborted) return latest;
+
+  let isRepeat = false;
+  const job = new Job<string>({
+    ...options,
+    server,
+    settings: { kind: 'single' },
+    requestKind: kind,
+    send: async (planned) => {
+      if (isRepeat) latest = request();
+      isRepeat = true;
+      await latest;
+      planned.report(planned.items);
+    },
+  });
+  // If the signal aborts, a try that is in flight still decides.
+  await job.run([kind]).catch(server.log.ignoreFailureOf('Repeating a request'));
+  return latest;
+}

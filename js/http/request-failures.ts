@@ -1,0 +1,125 @@
+// Follows the failed requests of one direction of a replication while the planner repeats them. It
+// tells the app of a failure that lasts, and counts those during which a server may have been restored.
+import { hasStatus } from '../core/errors.js';
+import { startTimeout, type Timer } from '../platform/timers.js';
+import { mayBeOutage } from './error-classes.js';
+
+/** The time for quiet repeats. With it, the app is told within five seconds. */
+const QUIET_MS = 4_000;
+
+/** A failure lasts until a request of the same kind succeeds. */
+export type RequestKind =
+  | 'feed'
+  | 'download'
+  | 'diff'
+  | 'upload'
+  | 'info'
+  | 'checkpointRead'
+  | 'checkpointWrite'
+  /** Waiting for any sign of life. */
+  | 'response';
+
+export interface RequestFailuresOptions {
+  /** The `retry` option. */
+  retries: boolean;
+  /** Is called when a failure has lasted for some seconds, and for each further one. */
+  onLasting: (error: unknown) => void;
+  /** Is called when all such failures have ended. */
+  onRecovered: () => void;
+}
+
+/** Lives as long as the replication, so a restart does not delay the report. */
+export class RequestFailures {
+  readonly #options: RequestFailuresOptions;
+  readonly #errors = new Map<RequestKind, unknown>();
+  /** The kinds whose failure the app knows of. */
+  readonly #lastingKinds = new Set<RequestKind>();
+  #timer: Timer | undefined;
+  #isReported = false;
+  #outageCount = 0;
+  #outageError: unknown;
+
+  constructor(options: RequestFailuresOptions) {
+    this.#options = options;
+  }
+
+  /** Whether another attempt follows one that fails. */
+  get retries(): boolean {
+    return this.#options.retries;
+  }
+
+  /** Grows whenever a server may have been down. */
+  get outageCount(): number {
+    return this.#outageCount;
+  }
+
+  /** The error that has last raised {@link outageCount}. */
+  get outageError(): unknown {
+    return this.#outageError;
+  }
+
+  /** Whether a request has failed, and none of its kind has succeeded since. */
+  get isFailing(): boolean {
+    return this.#errors.size > 0;
+  }
+
+  /** @param kind - By default, any kind that is failing at the moment. */
+  isLasting(kind?: RequestKind): boolean {
+    const kinds = kind ? [kind] : Array.from(this.#errors.keys());
+    return kinds.some((each) => this.#lastingKinds.has(each));
+  }
+
+  record(kind: RequestKind, error: unknown): void {
+    // A database that is missing may be restored before the upload is repeated.
+    if (mayBeOutage(error) || (kind === 'upload' && hasStatus(error, 404)))
+      this.recordOutage(error);
+    this.#errors.set(kind, error);
+    if (this.#isReported) this.report(kind, error);
+    else this.#timer ??= startTimeout(() => this.#reportAll(), QUIET_MS);
+  }
+
+  /** Only counts an outage, for a request that is not repeated. */
+  recordOutage(error: unknown): void {
+    this.#outageCount += 1;
+    this.#outageError = error;
+  }
+
+  /** Tells the app at once. */
+  report(kind: RequestKind, error: unknown): void {
+    this.#errors.set(kind, error);
+    this.#lastingKinds.add(kind);
+    this.#isReported = true;
+    this.#options.onLasting(error);
+  }
+
+  recordSuccess(kind: RequestKind): void {
+    this.#lastingKinds.delete(kind);
+    if (!this.#errors.delete(kind) || this.isFailing) return;
+    const wasReported = this.#isReported;
+    this.#stopTimer();
+    if (wasReported) this.#options.onRecovered();
+  }
+
+  /** Call this when no work is left, because what has failed may not be needed any more. */
+  recordCaughtUp(): void {
+    this.#lastingKinds.clear();
+    for (const kind of this.#errors.keys()) this.recordSuccess(kind);
+  }
+
+  /** Call this when the replication reports a failed attempt itself, or ends. */
+  stop(): void {
+    for (const kind of this.#errors.keys()) this.#lastingKinds.add(kind);
+    this.#errors.clear();
+    this.#stopTimer();
+  }
+
+  #reportAll(): void {
+    for (const [kind, error] of this.#errors) this.report(kind, error);
+  }
+
+  #stopTimer(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#isReported = false;
+  }
+}

@@ -1,0 +1,85 @@
+// Remembers which revisions were just pulled from a server. They reappear in the local feed as echoes,
+// which a push leaves to its second pass, so that edits go first. This is only a hint about order:
+// every echo is compared, because the server may have lost it. So hashes do, and nothing is stored.
+import type { TransferContext } from '../pipeline/context.js';
+import type { Hooks } from '../pipeline/hooks.js';
+import { otherLeavesOfConflicts } from '../protocol/diff-result.js';
+import { hashRevision, leavesOfAll, revisionOf } from '../protocol/revisions.js';
+import type { RevisionRef } from '../protocol/types.js';
+import { canonicalUrl } from '../util/url.js';
+import type { ServerPair } from './server-pair.js';
+
+/** The limit for all pairs of databases together. It takes about 6 MB. */
+const MAX_PULLED_REVISIONS = 120_000;
+
+/** A process may pull into any number of databases, and never push. */
+const MAX_PAIRS = 50;
+
+/** What later calls inherit, least recently used first. A running call keeps its own reference. */
+const instancesByKey = new Map<string, PulledRevisions>();
+
+export class PulledRevisions {
+  readonly #key: string;
+  /** The oldest first. */
+  readonly #hashes = new Set<number>();
+
+  private constructor(key: string) {
+    this.#key = key;
+  }
+
+  static of({ local, remote }: ServerPair): PulledRevisions {
+    const key = `${local.pouch.adapter} ${local.pouch.name} ${canonicalUrl(remote.pouch)}`;
+    const instance = instancesByKey.get(key) ?? new PulledRevisions(key);
+    instance.#markUsed();
+    return instance;
+  }
+
+  get size(): number {
+    return this.#hashes.size;
+  }
+
+  has(revision: RevisionRef): boolean {
+    return this.size > 0 && this.#hashes.has(hashRevision(revision));
+  }
+
+  /** Returns the hooks that add what an attempt pulls, or forget what it has pushed. */
+  attach({ source }: Pick<TransferContext, 'source'>): Hooks {
+    if (source.isRemote) {
+      return {
+        afterDiff: (changes, diff) => this.#add(otherLeavesOfConflicts(changes, diff)),
+        beforeWrite: (docs) => this.#add(docs.map(revisionOf)),
+      };
+    }
+    return {
+      afterAdvance: ({ changes }) => {
+        if (this.size === 0) return;
+        for (const leaf of leavesOfAll(changes)) this.#hashes.delete(hashRevision(leaf));
+      },
+    };
+  }
+
+  /** Call this if the server may have been restored. A push then compares its changes in order. */
+  clear(): void {
+    this.#hashes.clear();
+  }
+
+  #add(revisions: RevisionRef[]): void {
+    if (revisions.length === 0) return;
+    for (const revision of revisions) this.#hashes.add(hashRevision(revision));
+    for (const hash of this.#hashes) {
+      if (this.size <= MAX_PULLED_REVISIONS) break;
+      this.#hashes.delete(hash);
+    }
+    this.#markUsed();
+  }
+
+  #markUsed(): void {
+    instancesByKey.delete(this.#key);
+    instancesByKey.set(this.#key, this);
+    let revisionCount = 0;
+    for (const [index, [key, { size }]] of Array.from(instancesByKey).reverse().entries()) {
+      revisionCount += size;
+      if (index >= MAX_PAIRS || revisionCount > MAX_PULLED_REVISIONS) instancesByKey.delete(key);
+    }
+  }
+}
