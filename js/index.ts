@@ -142,10 +142,11 @@ export async function bulkGet(
  *
  * A document is pending unless the server has confirmed all of its leaves. That includes denied
  * documents, and those that a cluster has accepted without a quorum. It also includes those that
- * were synced without the plugin, until {@link verify}, or a push without `since` that has caught up, has compared
- * them. While a push does so, the call waits, unless the server is silent for a few seconds.
- * Pulled documents do not count unless they were edited since. Only {@link verify}
- * can find documents that the server has lost since the last sync.
+ * were synced without the plugin, until {@link verify}, or a push without `since` that has caught
+ * up, has compared them. While a push does so, the call waits, unless the server is silent for a few
+ * seconds. Pulled documents do not count unless they were edited since. If a sync finds that the
+ * server's checkpoint has gone back, all documents are pending until they have been compared again.
+ * Only {@link verify} is sure to find documents that the server has lost.
  *
  * Like a checkpoint, it assumes that a filter always selects the same documents. If yours starts to
  * select others, call {@link verify} with that filter.

@@ -67,8 +67,9 @@ export interface Options {
   /**
    * The time in milliseconds after which a request that receives no data is aborted and retried: at
    * least 1000. Filtered feeds, which may send nothing for minutes, get 15 times as long. Until
-   * a server first responds, requests stay open for 15 times as long, in case it is starting. A
-   * longer `timeout` of the replication replaces it. The option has no effect without the engine.
+   * a database first responds, a request stays open for up to 15 times as long, in case the server
+   * is starting. A longer `timeout` of the replication replaces it. The option has no effect without
+   * the engine.
    *
    * @defaultValue 20000
    */
@@ -83,10 +84,10 @@ export interface Options {
   /**
    * Whether other documents may pass a revision that has 256 KiB or more of attachments to
    * transfer, in both directions. That revision arrives later, and as a whole. Checkpoints,
-   * `complete`, `paused` and `up-to-date` wait for it. So do the other leaves of its document, and
-   * in a push the deletions after it. Design documents never wait. `concurrency` and
-   * `maxBufferBytes` apply to these revisions separately. The option has no effect without the
-   * engine.
+   * `complete`, `paused` and `up-to-date` wait for it. So do the other leaves of its document,
+   * later deletions, and later edits that remove an attachment. Design documents never wait.
+   * `concurrency` and `maxBufferBytes` apply to these revisions separately. The option has no effect
+   * without the engine.
    *
    * @defaultValue false
    */
@@ -280,7 +281,7 @@ export interface Status {
   pendingChanges: number | null;
   /**
    * Is set while the state is `syncing`, and only revisions with large attachments (256 KiB or
-   * more) are left, and deletions that wait for them. Otherwise `null`. Without the engine, and in a
+   * more) are left, and changes that wait for them. Otherwise `null`. Without the engine, and in a
    * push without `filesLast`, only the attachments of new documents are recognized. Once set, it
    * stays so while up to 20 later changes are in transit.
    */
@@ -298,9 +299,9 @@ export interface Status {
    */
   pendingUploads: number | null;
   /**
-   * The error in the states `offline` and `error`. In `syncing`, it is that of a document which keeps
-   * failing while others are transferred, or of a transfer that is tried again. Otherwise `null`.
-   * A failure is reported at most five seconds after it has begun.
+   * The error in the states `offline` and `error`. In `syncing`, it is that of a document or a
+   * transfer that is being tried again. Otherwise `null`. A failure is reported at most five seconds
+   * after it has begun.
    */
   error: StatusError | null;
 }
@@ -326,6 +327,8 @@ export interface StatusError extends Error {
   readonly code?: ErrorCode | (string & {}) | number | undefined;
   /** The status of the server's response or of PouchDB's error, such as 401. An outage has none. */
   readonly status?: number | undefined;
+  /** The ID of the document that holds up the replication, if the error concerns one. */
+  readonly id?: string | undefined;
 }
 
 /**
@@ -571,7 +574,8 @@ export interface BulkGetOptions {
 export interface VerifyOptions {
   /**
    * Transfers what is missing, in the directions in which the app replicates. A document that may
-   * have been purged is only restored if `doc_ids` names it.
+   * have been purged is only restored if `doc_ids` names it. If a document keeps failing, it and the
+   * later ones in its direction stay missing.
    *
    * @defaultValue false
    */

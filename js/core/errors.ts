@@ -48,7 +48,7 @@ export class FastSyncError extends Error {
   readonly error: string | true;
   /** The URL of the database or of the request. Errors of a local database have none. */
   readonly url: string | undefined;
-  /** The ID of the document, if the error is that it could not be read. */
+  /** The ID of the document that could not be read or written, if the error concerns one. */
   readonly id: string | undefined;
   /** The delay that the server asked for with `Retry-After`, in milliseconds. */
   readonly retryAfterMs: number | undefined;
