@@ -163,6 +163,11 @@ export class Liveness {
     for (const failures of this.#watchers) failures.report('response', error);
   }
 
+  /** Tells the app of the error, unless the server responds to any request soon. */
+  reportUnlessResponding(error: unknown): void {
+    for (const failures of this.#watchers) failures.reportIfLasting('response', error);
+  }
+
   /** Sends one small request, which concurrent callers share. Never rejects. */
   probe(): Promise<Health> {
     this.#runningProbe ??= this.#sendProbe().finally(() => {

@@ -73,6 +73,11 @@ export class RequestFailures {
     // A database that is missing may be restored before the upload is repeated.
     if (mayBeOutage(error) || (kind === 'upload' && hasStatus(error, 404)))
       this.recordOutage(error);
+    this.reportIfLasting(kind, error);
+  }
+
+  /** Like {@link record}, but for a failure that cannot have hidden a restore. */
+  reportIfLasting(kind: RequestKind, error: unknown): void {
     this.#errors.set(kind, error);
     if (this.#isReported) this.report(kind, error);
     else this.#timer ??= startTimeout(() => this.#reportAll(), QUIET_MS);

@@ -2,7 +2,7 @@
 import type { Log } from '../../../core/log.js';
 import { readText, responseError } from '../../../http/body.js';
 import type { HttpClient } from '../../../http/client.js';
-import { isThrottled } from '../../../http/error-classes.js';
+import { isThrottled, mayBeOutage } from '../../../http/error-classes.js';
 import type { Health } from '../../../http/liveness.js';
 import { createHeadersLike, type HttpResponse, type RequestSettings } from '../../../http/types.js';
 import type { HttpOrigin } from '../../../pouchdb-internals/builtin-code.js';
@@ -88,9 +88,16 @@ export class MetadataRequests {
       if (response.status < 500 && !isThrottled(response) && !isRefused) return response;
       throw responseError(response, await readText(response), { operation, url });
     };
-    // The app need not hear of a request that the replication can do without.
-    const failures = isOptional ? undefined : client.liveness.sharedFailures;
-    return database.withRepeats(request, { kind: 'info', failures, signal });
+    const { liveness } = client;
+    const failures = liveness.sharedFailures;
+    if (!isOptional) return database.withRepeats(request, { kind: 'info', failures, signal });
+
+    // The app need not hear of a request that the replication can do without, unless all others fail too.
+    const onError = (error: unknown) => {
+      if (mayBeOutage(error) && !signal.aborted) liveness.reportUnlessResponding(error);
+      throw error;
+    };
+    return database.withRepeats(() => request().catch(onError), { kind: 'info', signal });
   }
 
   /** Sends a GET that the replication can do without, and retries it for at most `retryMs`. */
