@@ -49,6 +49,8 @@ const SEEDS_BY_SITUATION = {
   'a firewall answers uploads with a web page': 243,
   'both sides write during the downtime of a restore': 157,
   'a restore with downtime meets slow local writes': 166,
+  'maintenance begins before a new device has identified the server': 101,
+  'one call renames a file after only the plugin has caught up': 82,
 };
 
 for (const [situation, seed] of Object.entries(SEEDS_BY_SITUATION)) {
