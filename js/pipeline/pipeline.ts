@@ -255,6 +255,8 @@ export class Pipeline {
       // Batches of the same document run in sequence. Waiting lets further edits merge into one
       // page.
       if (earlierBatches) await earlierBatches;
+      // The request that only confirms the end would take a connection from the documents.
+      if (source.isRemote && page.pending === 0 && !isCaughtUp) await this.#lastEnqueue;
       if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
         await target.waitForFirstQuery?.(this.#signal);

@@ -27,6 +27,9 @@ import { type PouchSource, queryChanges } from './pouch-source.js';
 /** Rows of a page unless the app sets `batch_size`. Small documents fit into one upload. */
 const DEFAULT_PAGE_ROWS = 1_000;
 
+/** A local live feed lists a stored change well within this time, unless a filter excludes it. */
+const MAX_LISTING_DELAY_MS = 250;
+
 export interface PouchReaderOptions extends FeedOptions {
   source: PouchSource;
 }
@@ -165,7 +168,10 @@ export class PouchChangesReader implements ChangesReader {
     const { beforeLivePage, signal } = this.#options;
     if (this.#phase === 'caughtUp') void this.#deferAndListen();
     while (true) {
-      if (this.#liveChanges.length > 0) await beforeLivePage?.();
+      if (this.#liveChanges.length > 0) {
+        await beforeLivePage?.();
+        await this.#waitForRestOfWrite();
+      }
       const taken = this.#liveChanges.splice(0, this.#pageRows);
       const last = taken[taken.length - 1];
       if (last) {
@@ -189,6 +195,19 @@ export class PouchChangesReader implements ChangesReader {
     } catch (error) {
       this.#failure = { error };
       this.#updated.notifyAll();
+    }
+  }
+
+  /** A local feed reports one write row by row. Its first row should not get a batch of its own. */
+  async #waitForRestOfWrite(): Promise<void> {
+    const { source, signal } = this.#options;
+    if (source.isRemote) return;
+    const updateSeq = await source.updateSeq();
+    let previousSeq: Seq | undefined;
+    while (seqNumber(this.#since) < updateSeq && this.#since !== previousSeq) {
+      if (this.#liveChanges.length >= this.#pageRows) return;
+      previousSeq = this.#since;
+      await this.#updated.wait(signal, MAX_LISTING_DELAY_MS);
     }
   }
 

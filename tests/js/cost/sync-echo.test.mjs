@@ -1,5 +1,5 @@
 // Tests that a push avoids redundant work. Pulled revisions reappear in the local changes feed as
-// "echoes". The push must check only a few of them with `_revs_diff`, and must still upload
+// "echoes". The push must compare them in few requests, without delaying an edit, and must upload
 // every revision that exists only locally. Live replications must also merge queued changes.
 
 import assert from 'node:assert/strict';
@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { setupLink } from '../../support/link.mjs';
-import { getPouchVariants } from '../../support/parity.mjs';
+import { getPouchVariants, testParity } from '../../support/parity.mjs';
 import { waitForEvent, waitFor } from '../../support/record-events.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support/fixtures.mjs';
@@ -24,7 +24,7 @@ const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
 const TEST_OPTIONS = { timeout: 30_000 };
 
 /** Shorter than the timeout of a request. */
-const SLOW_LOOKUP_MS = 8_000;
+const SLOW_DIFF_MS = 8_000;
 
 /**
  * Returns the document IDs of all `_revs_diff` requests, including duplicates.
@@ -33,6 +33,10 @@ const SLOW_LOOKUP_MS = 8_000;
  */
 function listDiffedIds(couch) {
   return couch.findRequests(/_revs_diff/).flatMap(({ bodyJSON }) => Object.keys(bodyJSON));
+}
+
+function isLargeDiff({ path, bodyJSON }) {
+  return /_revs_diff/.test(path) && Object.keys(bodyJSON).length >= 100;
 }
 
 /**
@@ -56,7 +60,7 @@ function observeLiveFeed(db) {
   return liveFeed;
 }
 
-test('a live sync diffs only a few of 5,000 pulled documents', { timeout: 60_000 }, async (t) => {
+test('a live sync diffs 5,000 pulled documents in few requests', { timeout: 60_000 }, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 5_000 });
   const db = createLocalDb(t, withWasm);
 
@@ -67,11 +71,8 @@ test('a live sync diffs only a few of 5,000 pulled documents', { timeout: 60_000
   await waitFor(t, () => database.docs.has('local-doc'));
   await waitForEvent(sync, 'status', ({ state }) => state === 'up-to-date');
 
-  const pushRequestCount = couch.countRequests(/_revs_diff|_bulk_docs/);
-  const checkpointCount = couch.countRequests(/^PUT .*_local/);
-  assert.ok(pushRequestCount <= 5 + checkpointCount, `${pushRequestCount} push requests`);
-  const diffedCount = listDiffedIds(couch).length;
-  assert.ok(diffedCount <= 500, `${diffedCount} of 5,000 documents were diffed`);
+  const diffedIds = listDiffedIds(couch).filter((id) => id !== 'local-doc');
+  assert.deepEqual([diffedIds.length, new Set(diffedIds).size], [5_000, 5_000]);
   assert.ok(
     couch.countRequests() <= 60,
     `${couch.countRequests()} requests in total; the built-in replicator sends 560`,
@@ -130,22 +131,19 @@ for (const noteCount of [50, 150, 1_500]) {
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   for (const pullsFirst of [false, true]) {
     const task = pullsFirst ? 'a sync after a pull' : 'a first sync';
-    test(`${variant}: in ${task}, edits pass a slow lookup, but paused waits`, async (t) => {
+    test(`${variant}: in ${task}, edits pass a slow diff, but paused waits`, async (t) => {
       const { couch, database, url } = await setupServer(t, { docs: 1_500, roundTripMs: 50 });
       const db = createLocalDb(t, PouchDB);
       if (pullsFirst) await db.replicate.from(url);
-      const lookupDelay = couch.faults.add({
-        when: ({ query }) => Number(query.seq_interval) > Number(query.limit),
-        action: faults.delay(SLOW_LOOKUP_MS),
-      });
+      const diffDelay = couch.faults.add({ when: isLargeDiff, action: faults.delay(SLOW_DIFF_MS) });
       const sync = db.sync(url, { live: true });
       let hasPaused = false;
       sync.on('paused', () => (hasPaused = true));
-      await waitFor(t, () => lookupDelay.hits === 1);
+      await waitFor(t, () => diffDelay.hits === 1);
 
       await db.put({ _id: 'mine' });
       database.put({ _id: 'theirs' });
-      await sleep(SLOW_LOOKUP_MS / 2);
+      await sleep(SLOW_DIFF_MS / 2);
 
       assert.ok(database.docs.has('mine'));
       assert.ok(await db.get('theirs'));
@@ -157,9 +155,59 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   }
 }
 
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  test(`${variant}: an edit goes before the echoes, and the checkpoint after them`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 2_500, roundTripMs: 50 });
+    const db = createLocalDb(t, PouchDB);
+    await db.replicate.from(url);
+    await db.put({ _id: 'edit' });
+    const { results: feed } = await db.changes({ batch_size: 5_000 });
+    couch.clearLog();
+
+    await db.replicate.to(url);
+
+    const listComparedBefore = ({ start }) =>
+      couch
+        .findRequests(/_revs_diff/)
+        .filter(({ end }) => end <= start)
+        .flatMap(({ bodyJSON }) => Object.keys(bodyJSON));
+    const [upload] = couch.findRequests(/_bulk_docs/);
+    assert.ok(database.docs.has('edit'));
+    assert.ok(listComparedBefore(upload).length <= 100);
+    const checkpoints = couch.findRequests(/^PUT .*_local/);
+    assert.equal(checkpoints.at(-1).bodyJSON.last_seq, 2_501);
+    for (const checkpoint of checkpoints) {
+      const compared = new Set([...listComparedBefore(checkpoint), 'edit']);
+      const covered = feed.filter(({ seq }) => seq <= checkpoint.bodyJSON.last_seq);
+      assert.equal(covered.filter(({ id }) => !compared.has(id)).length, 0);
+    }
+  });
+}
+
+testParity(
+  'a push that was cancelled before it compared the echoes restores a lost one later',
+  async ({ couch, database, db, url }) => {
+    await db.replicate.from(url);
+    database.purge('note-00700');
+    await db.put({ _id: 'edit' });
+    const when = faults.requestContains('note-00700');
+    const fault = couch.faults.add({ when, times: Infinity, action: faults.hang() });
+    const push = db.replicate.to(url, { live: true });
+    await sleep(SLOW_DIFF_MS);
+    push.cancel();
+    await push;
+    fault.remove();
+
+    await db.replicate.to(url);
+
+    return ['edit', 'note-00700'].filter((id) => database.docs.has(id));
+  },
+  { docs: 1_500, roundTripMs: 50, check: (ids) => assert.deepEqual(ids, ['edit', 'note-00700']) },
+);
+
 for (const isNewDevice of [true, false]) {
   const device = isNewDevice ? 'a new device' : 'a used device';
-  test(`during the pull of ${device}, consecutive edits pass a slow lookup`, async (t) => {
+  test(`during the pull of ${device}, consecutive edits pass a slow diff`, async (t) => {
     const { couch, database, url } = await setupServer(t, { docs: 3_000, roundTripMs: 50 });
     const db = createLocalDb(t, withWasm);
     if (!isNewDevice) {
@@ -167,20 +215,20 @@ for (const isNewDevice of [true, false]) {
       await db.replicate.to(url);
     }
     couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: faults.delay(1_000) });
-    const lookupDelay = couch.faults.add({
-      when: ({ path, bodyJSON }) => /_revs_diff/.test(path) && Object.keys(bodyJSON).length > 100,
+    const diffDelay = couch.faults.add({
+      when: isLargeDiff,
       times: Infinity,
-      action: faults.delay(SLOW_LOOKUP_MS),
+      action: faults.delay(SLOW_DIFF_MS),
     });
     const sync = db.sync(url, { live: true, batch_size: 200, fastSync: { concurrency: 1 } });
     t.after(() => sync.cancel());
     await waitForEvent(sync.pull, 'change', (change) => change.docs_written > 100);
     await db.put({ _id: 'first' });
-    await waitFor(t, () => lookupDelay.hits > 0);
+    await waitFor(t, () => diffDelay.hits > 0);
 
     for (const _id of ['second', 'third']) {
       await db.put({ _id });
-      await sleep(SLOW_LOOKUP_MS / 8);
+      await sleep(SLOW_DIFF_MS / 8);
 
       assert.ok(database.docs.has(_id), `the ${_id} edit should be uploaded`);
     }

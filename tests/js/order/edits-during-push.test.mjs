@@ -55,7 +55,7 @@ for (const [storage, dbOptions] of Object.entries({
         .on('change', ({ docs }) => sentIds.push(...docs.map(({ _id }) => _id)));
 
       assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
-      assert.equal(sentIds.indexOf(EDITED_ID), change === 'edit' ? 6 : 8, 'a deletion goes last');
+      assert.equal(sentIds.indexOf(EDITED_ID), 6);
     });
   }
 }

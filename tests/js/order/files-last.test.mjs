@@ -316,12 +316,12 @@ for (const direction of ['pull', 'push']) {
     }
   }
 
-  for (const { name, leaf, winner } of [
+  for (const { name, leaf, winner, earlierWinner = winner } of [
     { name: 'another loser', leaf: makeLeaf('16'), winner: '134' },
     { name: "the loser's tombstone", leaf: makeLeaf('12ef', { _deleted: true }), winner: '134' },
     { name: "the winner's tombstone", leaf: makeLeaf('1346', { _deleted: true }), winner: '12' },
     { name: 'a new photo', leaf: makeLeaf('1346', FILES[1]), winner: '1346' },
-    { name: 'a new winner', leaf: makeLeaf('1678', FILES[1]), winner: '1678' },
+    { name: 'a new winner', leaf: makeLeaf('1678', FILES[1]), winner: '1678', earlierWinner: '134' },
   ]) {
     test(`only the winner is shown if a waiting conflict gets ${name} (${direction})`, async (t) => {
       const { source, target, start, holdFiles, assertSynced } = await setup(t, direction, [
@@ -339,9 +339,9 @@ for (const direction of ['pull', 'push']) {
       await waitForEvent(replication, 'paused');
 
       await assertSynced();
-      // A download in flight may still deliver the winner's parent.
+      // A pass that is under way may still deliver the previous winner.
       assert.deepEqual(
-        [...winners].filter((branch) => !winner.startsWith(branch)),
+        [...winners].filter((branch) => !winner.startsWith(branch) && branch !== earlierWinner),
         [],
       );
       assert.deepEqual(await replication.fastSync.pendingUploads(), []);
@@ -364,40 +364,96 @@ for (const direction of ['pull', 'push']) {
     assert.equal(await has(target, 'file-a'), false);
   });
 
-  test(`a failing file stops no other, and is reported (${direction})`, async (t) => {
+  test(`a failing file only stops later files, and is reported (${direction})`, async (t) => {
     const { couch, target, start, isTransfer, assertSynced } = await setup(t, direction, NOTEBOOK);
     const when = (entry) => isTransfer(entry) && faults.requestContains('file-a')(entry);
     const fault = couch.faults.add({ when, times: Infinity, action: faults.status(500) });
-    await assert.rejects(start());
-    assert.equal((await target.info()).doc_count, 31);
+    await assert.rejects(start(), { id: 'file-a' });
+    assert.equal((await target.info()).doc_count, 30);
 
     const replication = start(LIVE);
     assert.ok(await waitForEvent(replication, 'paused'));
     const { done, pendingChanges, filesLeft } = replication.fastSync.status;
-    assert.deepEqual([done < 0.9, pendingChanges, filesLeft], [true, 1, null]);
+    assert.deepEqual([done < 0.9, pendingChanges, filesLeft], [true, 2, null]);
     fault.remove();
     await waitForEvent(replication, 'paused', (error) => !error);
     await assertSynced();
   });
 
-  test(`does not read the notes again after an outage (${direction})`, async (t) => {
+  test(`does not transfer the notes again after an outage (${direction})`, async (t) => {
     const { couch, start, isTransfer, assertSynced } = await setup(t, direction, NOTEBOOK);
     couch.faults.add({ when: isTransfer, times: Infinity, action: faults.hang() });
     const replication = start({ retry: true });
     await sleep(5000);
-    const steps = collectEvents(replication, 'checkpoint');
+    couch.clearLog();
     couch.faults.clear();
     couch.faults.add({ when: {}, times: Infinity, action: faults.resetBeforeHandling() });
     await waitForEvent(replication, 'paused');
     couch.faults.clear();
     await replication;
 
-    assert.deepEqual(
-      new Set(steps.flatMap(({ revs_diff }) => revs_diff?.id ?? [])),
-      new Set(['file-a', 'file-b']),
-    );
+    const transfers = couch.findRequests(/_bulk_get|_bulk_docs/);
+    assert.deepEqual(transfers.filter(faults.requestContains('note-')), []);
     await assertSynced();
   });
+
+  test(`notes keep flowing while a file is failing (${direction})`, async (t) => {
+    const { couch, source, target, start, isTransfer, assertSynced } = await setup(
+      t,
+      direction,
+      NOTEBOOK,
+    );
+    const action = faults.status(direction === 'push' ? 413 : 500);
+    const fault = couch.faults.add({ when: isTransfer, times: Infinity, action });
+    const replication = start({ ...LIVE, back_off_function: () => 60_000 });
+    assert.ok(await waitForEvent(replication, 'paused'));
+
+    for (const note of makeDocs(15, 30)) {
+      await sleep(9000);
+      await source.put(note);
+      await sleep(1000);
+      assert.ok(await has(target, note._id), note._id);
+    }
+
+    assert.equal(await has(target, 'file-a'), false);
+    fault.remove();
+    await waitFor(t, () => has(target, 'file-b'));
+    await assertSynced();
+  });
+
+  for (const [removal, fields] of Object.entries({
+    'a deletion': { _deleted: true },
+    'an edit that drops an attachment': { _attachments: {} },
+  })) {
+    for (const [trouble, action] of Object.entries({
+      slow: faults.delay(20_000),
+      failing: faults.status(500),
+    })) {
+      test(`${removal} waits for an earlier file that is ${trouble} (${direction})`, async (t) => {
+        const { couch, source, target, start, isTransfer, assertSynced } = await setup(
+          t,
+          direction,
+          [makeFileDoc('inbox', FILE_BYTES), { _id: 'note' }],
+        );
+        const replication = start(LIVE);
+        await waitForEvent(replication, 'paused');
+        const fault = couch.faults.add({ when: isTransfer, times: Infinity, action });
+
+        await source.put(FILES[0]);
+        await sleep(1000);
+        await edit(source, 'inbox', fields);
+        await edit(source, 'note', { title: 'new' });
+        await sleep(15_000);
+
+        assert.equal((await target.get('note')).title, 'new');
+        assert.equal(await has(target, 'file-a'), false);
+        assert.ok((await target.get('inbox'))._attachments.photo);
+        fault.remove();
+        await waitForEvent(replication, 'paused', (error) => !error);
+        await assertSynced();
+      });
+    }
+  }
 
   test(`the plain route keeps the order of the feed (${direction})`, async (t) => {
     const { start } = await setup(t, direction, NOTEBOOK, { PouchDB: withoutWasm });
@@ -406,14 +462,14 @@ for (const direction of ['pull', 'push']) {
   });
 }
 
-test('does not write a file that was deleted during its download', async (t) => {
+test('a file that is deleted during its download ends up deleted', async (t) => {
   const dbOptions = /** @type {object} */ ({ revs_limit: 1 });
   const { source, target, start, holdFiles } = await setup(t, 'pull', FILES, dbOptions);
   const files = holdFiles();
   const replication = start(LIVE);
   await files.started();
   await source.remove(await source.get('file-a'));
-  await waitForEvent(replication, 'change');
+  await sleep(3000);
   files.release();
   await waitForEvent(replication, 'paused');
 

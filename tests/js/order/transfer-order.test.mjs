@@ -9,6 +9,7 @@ import { makeDocs, makeLongDocs, setupServer } from '../../support/fixtures.mjs'
 import { getPouchVariants, testParity } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitFor } from '../../support/record-events.mjs';
+import { collectEvents } from '../../support/replication.mjs';
 import { makeSizedAttachment } from '../../support/suites/push-attachments.mjs';
 import { nextEvent } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
@@ -128,13 +129,15 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 }
 
 test('a document is not passed after a single error row', async (t) => {
-  const { couch, url } = await setupServer(t);
+  const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   await db.put({ _id: 'parent' });
   await db.put({ _id: 'child' });
   const action = faults.status(201, [{ id: 'parent', error: 'timeout' }]);
   couch.faults.add({ when: { path: UPLOAD }, action });
 
+  await assert.rejects(db.replicate.to(url, { batch_size: 1 }), { id: 'parent' });
+  assert.equal(database.docs.size, 0);
   await db.replicate.to(url, { batch_size: 1 });
 
   assert.deepEqual(await readFeedIds(new withWasm(url)), ['parent', 'child']);
@@ -152,7 +155,7 @@ test('a failed revision is retried although the push is never idle', async (t) =
   for (const entry of makeDocs(300)) {
     await db.put(entry);
     await sleep(100);
-    if (database.docs.size > 0) fault.remove();
+    if (fault.hits >= 10) fault.remove();
     if (database.docs.has('unlucky')) break;
   }
   push.cancel();
@@ -161,12 +164,9 @@ test('a failed revision is retried although the push is never idle', async (t) =
   assert.ok(database.docs.has('unlucky'));
 });
 
-test(
-  'a child that was denied while its parent kept failing is sent again',
-  { timeout: 30_000 },
-  async (t) => {
-    const { couch, database, url } = await setupServer(t);
-    const db = createLocalDb(t, withWasm);
+testParity(
+  'a child is not denied while its parent keeps failing',
+  async ({ t, couch, database, url, db }) => {
     await db.put({ _id: 'parent' });
     await db.put({ _id: 'child' });
     const uploads = (entry, id) => UPLOAD.test(entry.url) && faults.requestContains(id)(entry);
@@ -176,18 +176,21 @@ test(
       action: faults.status(500),
     });
     couch.faults.add({
-      when: (entry) => uploads(entry, 'child') && !database.docs.has('parent'),
+      when: (entry) => uploads(entry, 'child') && !uploads(entry, 'parent'),
       times: Infinity,
       action: faults.status(201, [{ id: 'child', error: 'forbidden', reason: 'no parent' }]),
     });
     const push = db.replicate.to(url, LIVE);
     t.after(() => push.cancel());
+    const denials = collectEvents(push, 'denied');
 
-    await nextEvent(push, 'denied');
-    failure.remove();
-
+    await sleep(30_000);
+    couch.faults.clear();
     await waitFor(t, () => database.docs.has('child'));
+
+    return { hasFailed: failure.hits > 0, denials };
   },
+  { check: (result) => assert.deepEqual(result, { hasFailed: true, denials: [] }) },
 );
 
 for (const [description, isDenied] of Object.entries({

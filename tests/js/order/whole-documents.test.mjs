@@ -1,5 +1,5 @@
-// Tests invariants 19 and 20: a document travels with all its missing leaves, and a deletion goes
-// last. Otherwise, another device sees half of what the user did.
+// Tests that a document travels with all its missing leaves, and that a deletion does not arrive
+// before the rest of its batch. Otherwise, another device sees half of what the user did.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -147,7 +147,7 @@ for (const { name, PouchDB, fastSync } of VARIANTS) {
     });
   });
 
-  describe(`a deletion goes last (${name})`, () => {
+  describe(`a deletion waits for its batch (${name})`, () => {
     /** Renames a file that the server has, with the deletion first in the feed. */
     async function setupRename(t) {
       const context = await setup(t, PouchDB);

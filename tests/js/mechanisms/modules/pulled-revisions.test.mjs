@@ -2,15 +2,28 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PulledRevisions } from '../../../../js/replication/known-revisions/pulled-revisions.js';
+import { PulledRevisions } from '../../../../js/replication/pulled-revisions.js';
 
 const revisionOf = (page, row) => ({ id: `note-${page}-${row}`, rev: '1-a' });
 
-function pull(pairKey, pageCount, rowCount = 10_000) {
-  const pulled = PulledRevisions.of(pairKey);
-  for (let since = 0; since < pageCount; since++) {
-    const revisions = Array.from({ length: rowCount }, (_, row) => revisionOf(since, row));
-    pulled.add(revisions, { since, updateSeq: since, isLast: false }, '_local/pull');
+function pulledInto(name) {
+  const remote = { pouch: { name: 'http://localhost/db' } };
+  /** @type {any} */
+  const pair = { local: { pouch: { adapter: 'memory', name } }, remote };
+  return PulledRevisions.of(pair);
+}
+
+/** @returns {any} */
+function attach(pulled, { isPull }) {
+  return pulled.attach({ source: { isRemote: isPull } });
+}
+
+function pull(name, pageCount, rowCount = 10_000) {
+  const pulled = pulledInto(name);
+  const hooks = attach(pulled, { isPull: true });
+  for (let page = 0; page < pageCount; page++) {
+    const revisions = Array.from({ length: rowCount }, (_, row) => revisionOf(page, row));
+    hooks.beforeWrite(revisions.map(({ id, rev }) => ({ _id: id, _rev: rev })));
   }
   return pulled;
 }
@@ -18,37 +31,35 @@ function pull(pairKey, pageCount, rowCount = 10_000) {
 test('keeps the last 120,000 revisions of a larger pull', () => {
   pull('large', 15);
 
-  const pulled = PulledRevisions.of('large');
+  const pulled = pulledInto('large');
 
   assert.equal(pulled.size, 120_000);
-  assert.equal(pulled.pullOf(revisionOf(2, 9_999)), undefined);
-  assert.equal(pulled.pullOf(revisionOf(3, 0)).since, 3);
+  assert.equal(pulled.has(revisionOf(2, 9_999)), false);
+  assert.equal(pulled.has(revisionOf(3, 0)), true);
 });
 
 test('a later call does not inherit the oldest pull if all together are too large', () => {
   pull('older', 7);
   pull('newer', 7);
 
-  assert.equal(PulledRevisions.of('older').size, 0);
-  assert.equal(PulledRevisions.of('newer').size, 70_000);
+  assert.equal(pulledInto('older').size, 0);
+  assert.equal(pulledInto('newer').size, 70_000);
 });
 
 test('remembers the pulls of 50 databases', () => {
   const names = Array.from({ length: 60 }, (_, index) => `db-${index}`);
   for (const name of names) pull(name, 1, 200);
 
-  const remembered = names.toReversed().filter((name) => PulledRevisions.of(name).size > 0);
+  const remembered = names.toReversed().filter((name) => pulledInto(name).size > 0);
 
   assert.deepEqual(remembered.toReversed(), names.slice(10));
 });
 
-test('a push that has caught up only forgets what was pulled before it', () => {
-  const pulled = pull('synced', 1, 1);
-  const pushNumber = pulled.startPush();
-  pulled.add([revisionOf(1, 0)], { since: 1, updateSeq: 1, isLast: true }, '_local/pull');
+test('forgets only the revisions that a push has passed', () => {
+  const pulled = pull('synced', 2, 1);
 
-  pulled.forgetBefore(pushNumber);
+  attach(pulled, { isPull: false }).afterAdvance({ changes: [{ leaves: [revisionOf(0, 0)] }] });
 
-  assert.equal(pulled.pullOf(revisionOf(0, 0)), undefined);
-  assert.ok(pulled.pullOf(revisionOf(1, 0)));
+  assert.equal(pulled.has(revisionOf(0, 0)), false);
+  assert.equal(pulled.has(revisionOf(1, 0)), true);
 });
