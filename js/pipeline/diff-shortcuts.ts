@@ -64,9 +64,10 @@ export class DiffShortcuts {
   /** Returns the changes that were pulled from the target, if there are enough to delay an edit. */
   findEchoes(changes: Change[]): Change[] {
     const { pulls, isRetry } = this.#hints;
-    if (!pulls || isRetry || changes.length < BUILTIN_BATCH_SIZE) return [];
+    const fullCount = Math.min(this.#context.options.batch_size ?? Infinity, BUILTIN_BATCH_SIZE);
+    if (!pulls || isRetry || changes.length < fullCount) return [];
     const echoes = changes.filter(({ leaves }) => leaves.every((leaf) => pulls.has(leaf)));
-    return echoes.length >= BUILTIN_BATCH_SIZE / 2 ? echoes : [];
+    return echoes.length >= fullCount / 2 ? echoes : [];
   }
 
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {

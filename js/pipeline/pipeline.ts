@@ -2,11 +2,12 @@
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
-import type {
-  ChangesPage,
-  ChangesReader,
-  FeedControls,
-  FeedPage,
+import {
+  type ChangesPage,
+  type ChangesReader,
+  type FeedControls,
+  type FeedPage,
+  FIRST_PAGE_ROWS,
 } from '../databases/common/changes-reader.js';
 import {
   type DownloaderOptions,
@@ -32,6 +33,7 @@ import {
   awaitLater,
   createDeferred,
   Notifier,
+  sleep,
   throwIfAborted,
   whenSettled,
 } from '../util/async.js';
@@ -256,7 +258,8 @@ export class Pipeline {
       // page.
       if (earlierBatches) await earlierBatches;
       // The request that only confirms the end would take a connection from the documents.
-      if (source.isRemote && page.pending === 0 && !isCaughtUp) await this.#lastEnqueue;
+      if (page.pending === 0 && page.changes.length >= FIRST_PAGE_ROWS)
+        await this.#lastEnqueue.then(() => sleep(0, this.#signal));
       if (isFirstBatch && this.#shouldFinishFirst(page)) {
         await this.#waitForBatchesWith(page.changes);
         await target.waitForFirstQuery?.(this.#signal);

@@ -320,7 +320,7 @@ test(
   'pushes an edit after the first pull without diffing every pulled batch first',
   { timeout: 20_000 },
   async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: 2_000 });
+    const { couch, database, url } = await setupServer(t, { docs: 2_000, roundTripMs: 50 });
     const db = createLocalDb(t, withWasm);
     const sync = db.sync(url, { live: true, retry: true, batch_size: 20 });
     await waitForEvent(sync.pull, 'change', (change) => change.docs_written === 2_000);

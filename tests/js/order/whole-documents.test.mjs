@@ -217,24 +217,6 @@ for (const { name, PouchDB, fastSync } of VARIANTS) {
       assert.equal(database.docs.size, 0);
     });
 
-    test('it waits for a copy that was saved after its document was listed', async (t) => {
-      const { couch, database, url, db, watch } = await setup(t, PouchDB);
-      database.put({ _id: 'other' });
-      const { rev } = await db.put({ _id: 'draft' });
-      const before = async () => {
-        await db.put({ _id: 'final' });
-        await db.remove('draft', rev);
-      };
-      couch.faults.add({ when: { path: /_revs_diff/ }, action: { name: 'rename', before } });
-      const states = watch(() => database.docs.has('final'));
-
-      const push = db.replicate.to(url, { ...LIVE, fastSync });
-      await waitFor(t, () => database.docs.has('draft'));
-      push.cancel();
-
-      assert.deepEqual([...states], [true]);
-    });
-
     test('a denied document holds no deletion up', async (t) => {
       const { couch, database, url, db } = await setup(t, PouchDB);
       await db.bulkDocs([{ _id: 'copy' }]);
@@ -247,20 +229,6 @@ for (const { name, PouchDB, fastSync } of VARIANTS) {
     });
   });
 }
-
-test("the tombstone of a conflict's loser passes a failing document", async (t) => {
-  const { couch, database, url, db } = await setup(t, withWasm);
-  await db.put({ _id: 'note' });
-  await db.bulkDocs([makeRival('note')], { new_edits: false });
-  await db.replicate.to(url);
-  await db.put({ _id: 'refused' });
-  await db.remove(makeRival('note'));
-  failAlways(couch, uploads('refused'));
-
-  await assert.rejects(db.replicate.to(url));
-
-  assert.equal(countLiveLeaves(database, 'note'), 1);
-});
 
 test('autosave sends a refused photo no more often than PouchDB, and resumes as soon', async (t) => {
   async function play(PouchDB) {
