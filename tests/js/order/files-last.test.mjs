@@ -321,7 +321,12 @@ for (const direction of ['pull', 'push']) {
     { name: "the loser's tombstone", leaf: makeLeaf('12ef', { _deleted: true }), winner: '134' },
     { name: "the winner's tombstone", leaf: makeLeaf('1346', { _deleted: true }), winner: '12' },
     { name: 'a new photo', leaf: makeLeaf('1346', FILES[1]), winner: '1346' },
-    { name: 'a new winner', leaf: makeLeaf('1678', FILES[1]), winner: '1678', earlierWinner: '134' },
+    {
+      name: 'a new winner',
+      leaf: makeLeaf('1678', FILES[1]),
+      winner: '1678',
+      earlierWinner: '134',
+    },
   ]) {
     test(`only the winner is shown if a waiting conflict gets ${name} (${direction})`, async (t) => {
       const { source, target, start, holdFiles, assertSynced } = await setup(t, direction, [
