@@ -46,7 +46,7 @@ pub enum Kind {
     /// Small requests whose bodies the host has composed. The first failure ends the job.
     ///
     /// They pass through the planner because a rate limit counts them too: they wait for its pause,
-    /// and if one of them is throttled, the other jobs slow down.
+    /// and if one of them is throttled, the diffs and uploads slow down.
     PostOnce,
     /// A request of the host that has failed, and cannot be split, such as that for a checkpoint.
     Single,

@@ -1,5 +1,6 @@
 //! The engine of `pouchdb-fast-sync`. It plans every request of a replication that carries
-//! revisions: diffs, downloads, attachments and uploads.
+//! revisions: diffs, downloads, attachments and uploads. It also decides whether and when
+//! [any other request](config::Kind::Single) is repeated.
 //!
 //! # Architecture
 //!
@@ -17,8 +18,9 @@
 //!
 //! The engine chooses the [query](request) of every `_bulk_get` of a replication. The host decides:
 //!
-//! - everything about the feed, checkpoints, information about the server, and the batches that
+//! - the requests for the feed, checkpoints and information about the server, and the batches that
 //!   become jobs;
+//! - what follows once an item or a job has failed;
 //! - what depends on the contents of documents: request bodies, stubs and compression in an upload,
 //!   and when a [lookup](request::Lookup) or another [single POST](config::Kind::PostOnce) is needed;
 //! - the steps within the request for one attachment: its path, `Range`, and another download of

@@ -8,7 +8,7 @@
 //! 3. A revision that `_bulk_get` does not deliver gets a GET.
 //!
 //! No item is blamed if a probe fails in the same way. Only a small document that the server keeps
-//! refusing is blamed without one.
+//! refusing is blamed without one. A [single request](Method::Single) is only repeated.
 //!
 //! Once the failure is lasting ([`Failure::backoff`]), each step is tried once, a split or a retry
 //! waits for that delay, and an outage or throttling ends the job.
@@ -31,7 +31,7 @@ const MAX_ITEM_TRIES: u32 = 3;
 /// The same for an upload that the server has responded to. PouchDB sends it only once.
 const MAX_REFUSED_UPLOAD_TRIES: u32 = 2;
 
-/// The same for a request without items that times out. The app's `fetch` may have waited for a login.
+/// The same for a single request that times out. The app's `fetch` may have waited for a login.
 const MAX_TIMED_OUT_TRIES: u32 = 2;
 
 /// Tries while the server is down or throttles. Their delays add up to about 16 s.
@@ -312,7 +312,7 @@ pub(crate) enum ThrottleCause {
     Outage,
 }
 
-/// Returns the reason to pause all requests, or `None` if the error concerns only one request.
+/// Returns the reason to pause a direction, or `None` if the error concerns only one request.
 ///
 /// Of the [`ErrorClass::Throttled`] statuses, 408 and 425 say nothing about the server's load, so
 /// they pause other requests only if they come with `Retry-After`, as any error does.

@@ -74,7 +74,7 @@ impl Throttle {
             .take_if(|pacing| pacing.interval < MIN_REQUEST_INTERVAL);
     }
 
-    /// Records a throttled request, which pauses all requests and paces later ones.
+    /// Records a throttled request, which pauses the requests of its direction and paces later ones.
     ///
     /// `is_retry` says that it has followed a backoff, so its spacing was not the cause.
     pub(crate) fn on_throttled(

@@ -2,7 +2,7 @@
 
 use pouchdb_fast_sync::config::{DownloadLimits, JobConfig, Kind, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass;
-use pouchdb_fast_sync::request::Outcome;
+use pouchdb_fast_sync::request::{Method, Outcome};
 
 use crate::support::{Harness, read_config, read_settings, sizes_of, stubs, with_stubs};
 
@@ -104,4 +104,21 @@ fn retries_the_first_revisions_as_a_batch_when_later_ones_fill_the_buffer() {
     harness.fail(&first[0], ErrorClass::Network);
     let retry = harness.expect_one_request();
     assert!(retry.items[0] == 0 && retry.items.len() > 10, "{retry:?}");
+}
+
+#[test]
+fn requests_no_more_documents_at_once_than_the_app_allows() {
+    let config = JobConfig::new(Kind::Read(ReadSettings {
+        max_docs: Some(7),
+        ..read_settings()
+    }));
+    for outcome in [Outcome::Done, Outcome::Stubs(stubs(1, 2_000))] {
+        let mut harness = Harness::new(config, 600);
+        let requests = harness.serve_with(|harness, request| match request.method {
+            Method::ReadOneReplica => harness.respond_with(request, |_| outcome.clone()),
+            _ => harness.respond(request),
+        });
+        assert_eq!(sizes_of(&requests).into_iter().max(), Some(7));
+        harness.expect_delivery(600, &[]);
+    }
 }

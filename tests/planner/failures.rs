@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use pouchdb_fast_sync::config::{JobConfig, Kind, Priority, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass::{
-    GatewayError, Network, Permanent, Rejected, ServerError, Timeout, TooLarge, Unsupported,
+    ExpiredToken, GatewayError, Network, Permanent, Rejected, ServerError, Timeout, TooLarge,
+    Unsupported,
 };
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
 use pouchdb_fast_sync::request::Method::{
@@ -217,9 +218,7 @@ fn avoids_an_unsupported_method_for_a_while() {
     harness.expect_delivery(10, &[]);
     for (seconds, expected) in [(1, ReadSingle), (86_400, ReadOneReplica)] {
         harness.now += Duration::from_secs(seconds);
-        harness.planner.close(harness.job);
-        harness.job = harness.planner.open(read_config());
-        harness.enqueue(1, 0);
+        harness.replace_job(read_config(), 1);
         assert_eq!(harness.expect_one_request().method, expected);
     }
 }
@@ -308,4 +307,24 @@ fn slows_down_soon_if_the_server_fails_every_diff() {
         }
     }
     assert!(failure_count <= 6, "{failure_count} requests");
+}
+
+#[test]
+fn repeats_a_download_unchanged_if_its_token_has_expired() {
+    let mut harness = Harness::reading(10);
+    let first = harness.expect_one_request();
+    harness.fail(&first, ExpiredToken);
+    let second = harness.expect_one_request();
+    assert_eq!((second.method, &second.items), (first.method, &first.items));
+    harness.respond(&second);
+    harness.expect_delivery(10, &[]);
+}
+
+#[test]
+fn fails_the_job_if_the_next_token_is_refused_too() {
+    let mut harness = Harness::reading(10);
+    harness.health = Health::Refusing;
+    assert_eq!(harness.serve(ExpiredToken, |_| true).len(), 2);
+    assert!(harness.has_failed());
+    assert_eq!(harness.failed_items, []);
 }

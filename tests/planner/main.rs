@@ -3,8 +3,11 @@
 
 mod delivery;
 mod failures;
+mod order;
 mod queries;
 mod recovery;
 mod scheduling;
+mod single_requests;
 mod support;
+mod throttling;
 mod uploads;

@@ -79,7 +79,10 @@ fn confirms_missing_revisions_with_the_read_that_waits_for_all_replicas() {
     let first = harness.expect_one_request();
     harness.respond_with(&first, |_| Outcome::Missing);
     let second = harness.expect_one_request();
-    assert_eq!(second.bulk_get_path(), path_of(Lookup::MissingRevisions));
+    assert_eq!(
+        second.bulk_get_path().as_deref(),
+        Some("_bulk_get?revs=true&latest=true")
+    );
 }
 
 #[test]

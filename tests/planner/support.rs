@@ -54,6 +54,13 @@ impl Harness {
         Self::new(read_config(), count)
     }
 
+    /// Closes the job, and opens one with `count` items on the same link.
+    pub(crate) fn replace_job(&mut self, config: JobConfig, count: usize) {
+        self.planner.close(self.job);
+        self.job = self.planner.open(config);
+        self.enqueue(count, 0);
+    }
+
     pub(crate) fn enqueue(&mut self, count: usize, item_bytes: u64) {
         self.handle(Event::Enqueued(vec![item_bytes; count]));
     }

@@ -203,7 +203,7 @@ impl<'a> Host<'a> {
                 let is_next = request.items[0] == self.delivered_count;
                 assert!(is_next || self.buffered_bytes() <= limits.max_buffer_bytes);
             }
-            Kind::Write(_) | Kind::PostOnce => {
+            Kind::Write(_) | Kind::PostOnce | Kind::Single => {
                 assert_eq!(self.in_flight.len(), 1);
                 let unsent = (self.delivered_count..)
                     .filter(|&item| !self.items[item as usize].is_settled());

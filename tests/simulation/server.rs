@@ -87,7 +87,7 @@ impl Server {
         let data_bytes = self.attachment_bytes();
         match kind {
             Kind::Read(_) => 0,
-            Kind::Diff | Kind::PostOnce => 80,
+            Kind::Diff | Kind::PostOnce | Kind::Single => 80,
             Kind::Attachment(_) => self.attachment_sizes[0],
             Kind::Write(_) if self.has_attachments(item) => self.doc_bytes + data_bytes * 4 / 3,
             Kind::Write(_) => self.doc_bytes,

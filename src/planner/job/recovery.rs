@@ -104,9 +104,11 @@ impl Recovery {
         link: &mut Link,
         now: Timestamp,
     ) {
-        // The link's model only describes requests for documents.
+        // The link's model, with its throttles, only describes requests for documents.
         if request.method() != Method::Single {
             self.record_failure(job, &request, failure, link, now);
+        } else if let Some(delay) = failure.retry_after {
+            self.delay_until(now + delay);
         }
         let key = request.pending()[0];
         if failure.kept_bytes >= job.queue[key].kept_bytes + MIN_ADVANCE_BYTES {

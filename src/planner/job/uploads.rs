@@ -1,4 +1,5 @@
-//! Selects the next request whose items travel in its body: a diff, an upload or a single POST.
+//! Selects the next request whose items travel in its body: a diff or an upload. A request that
+//! the host has composed is selected in the same way.
 //!
 //! There is one upload at a time, in the order of the items. A server may only accept a document
 //! after another one, and parallel uploads time each other out on a slow uplink. Only a file
