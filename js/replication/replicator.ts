@@ -57,6 +57,8 @@ export class Replicator {
   #lastBackoffMs = 0;
   readonly #retryRequested = new Notifier();
   #consecutiveRestarts = 0;
+  /** The latest of those, as long as each has left a failure unresolved. */
+  #failedRestarts = 0;
   /** A failed checkpoint is reported both in the background and to the step that awaits it. */
   #lastRollback: RollbackError | undefined;
 
@@ -191,11 +193,15 @@ export class Replicator {
     const { failures } = this.#direction;
     const { cause: failure } = end.cause;
     const isFailing = failures.isFailing || failure instanceof MissingRevisionError;
-    const maxCount = failure && isFailing ? MAX_FAILED_RESTARTS : MAX_CONSECUTIVE_RESTARTS;
+    const earlierCount = Math.min(this.#failedRestarts, this.#consecutiveRestarts);
+    this.#failedRestarts = failure && isFailing ? earlierCount + 1 : 0;
     this.#consecutiveRestarts += 1;
+    const isWithinLimits =
+      this.#consecutiveRestarts <= MAX_CONSECUTIVE_RESTARTS &&
+      this.#failedRestarts <= MAX_FAILED_RESTARTS;
     // The app knows of a lasting failure, so its backoff applies.
     const isLasting = failure && failures.retries && failures.isLasting();
-    if (this.#consecutiveRestarts <= maxCount && !isLasting) return end;
+    if (isWithinLimits && !isLasting) return end;
     this.#consecutiveRestarts = 0;
     if (failure) return { type: 'failed', error: failure };
     const url = canonicalUrl(this.#direction.context.target.pouch);

@@ -2,17 +2,14 @@
 
 use std::time::Duration;
 
-use pouchdb_fast_sync::config::{DownloadLimits, JobConfig, Kind, Priority, ReadSettings};
+use pouchdb_fast_sync::config::{JobConfig, Kind, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass;
-use pouchdb_fast_sync::planner::Command;
 use pouchdb_fast_sync::request::Method::{
     Attachment, InlineAttachments, MultipartAttachments, ReadLatest,
 };
 use pouchdb_fast_sync::request::{Outcome, Stubs};
 
-use crate::support::{
-    Harness, methods_of, rate_limit, read_config, read_settings, stubs, with_stubs,
-};
+use crate::support::{Harness, methods_of, read_config, read_settings, stubs, with_stubs};
 
 #[test]
 fn requests_missing_revisions_again_with_latest_and_a_quorum() {
@@ -105,39 +102,6 @@ fn sends_no_further_request_while_a_slow_link_is_saturated() {
     harness.receive(&first, 40_000, 2_000);
     harness.respond(&first);
     assert_eq!(harness.wait_for_requests(), []);
-}
-
-#[test]
-fn shares_a_rate_limit_without_starving_a_push() {
-    let mut harness = Harness::new(
-        JobConfig::new(Kind::Attachment(DownloadLimits::default())),
-        1,
-    );
-    let request = harness.expect_one_request();
-    let retry_after = Duration::from_secs(7);
-    harness.fail(&request, rate_limit(Some(retry_after)));
-    let mut earliest = harness.now + retry_after;
-    harness.enqueue(1_000, 0);
-    let push = harness
-        .planner
-        .open(JobConfig::new(Kind::Write(Priority::Normal)));
-    harness.job = push;
-    harness.enqueue(1_000, 5_000_000);
-
-    let mut served = Vec::new();
-    while served.len() < 20 {
-        let Some((job, Command::Send(request))) = harness.planner.poll(harness.now) else {
-            harness.now = harness.planner.poll_timeout(harness.now).unwrap();
-            continue;
-        };
-        assert!(harness.now >= earliest);
-        earliest = harness.now + Duration::from_millis(10);
-        harness.job = job;
-        harness.respond(&request);
-        served.push(job);
-    }
-    let upload_count = served.iter().filter(|&&job| job == push).count();
-    assert!((7..=13).contains(&upload_count), "{served:?}");
 }
 
 #[test]

@@ -43,3 +43,18 @@ fn pauses_neither_the_other_direction_nor_a_single_request() {
         assert!(!waits_for_pause(throttled, next), "{throttled:?}, {next:?}");
     }
 }
+
+#[test]
+fn spaces_the_requests_after_a_pause() {
+    let mut harness = Harness::new(JobConfig::new(WRITE), 0);
+    harness.enqueue(20, 5_000_000);
+    let request = harness.expect_one_request();
+    harness.fail(&request, rate_limit(Some(PAUSE)));
+    let mut earliest = harness.now + PAUSE;
+    for _ in 0..20 {
+        let request = harness.expect_one_request();
+        assert!(harness.now >= earliest);
+        earliest = harness.now + Duration::from_millis(10);
+        harness.respond(&request);
+    }
+}

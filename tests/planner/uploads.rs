@@ -173,13 +173,13 @@ fn isolates_a_rejected_document_in_few_requests() {
         let mut harness = job_with(kind, 1_000, 100);
         let requests = harness.serve(ErrorClass::Rejected, |request| request.items.contains(&617));
         assert!(requests.len() < 40, "{:?}", sizes_of(&requests));
-        harness.expect_delivery(1_000, &[617]);
+        harness.expect_delivery(618, &[617]);
     }
 }
 
 #[test]
-fn uploads_only_the_document_with_an_error_row_again() {
-    let mut harness = job_with(Kind::Write(Priority::Normal), 10, NOTE_BYTES);
+fn compares_only_the_document_with_an_error_row_again() {
+    let mut harness = job_with(Kind::Diff, 10, 80);
     let request = harness.expect_one_request();
     harness.respond_with(&request, |item| match item {
         5 => Outcome::Error,

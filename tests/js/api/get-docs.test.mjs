@@ -293,6 +293,8 @@ test('getDocs() rejects with an error that has a code and does not contain the p
   const password = 'hunter2';
   const { couch, database } = await setupServer(t, { docs: 60, users: { admin: password } });
   const remote = new PouchDB(couch.dbUrl('db', { user: 'admin' }));
+  // As in PouchDB, failures only become rows while the server may lack `_bulk_get`.
+  await getDocs(remote, createLocalDb(t, PouchDB), makeFullDiff(database), {});
   couch.faults.add({
     when: { path: /_bulk_get|note/ },
     times: Infinity,

@@ -78,7 +78,8 @@ for (const [variant, runVerify] of Object.entries(VERIFY_VARIANTS)) {
 
       assert.deepEqual(await runVerify(db, new withWasm(url), UNFILTERED_REPAIR), {
         ...NOTHING_MISSING,
-        missingOnLocal: ['note-00001'],
+        // The unreadable document holds up the later ones, and the denied one does not.
+        missingOnLocal: [VALIDATION_DOC._id, 'note-00001', 'note-00002'],
         missingOnRemote: ['rejected'],
       });
 

@@ -314,9 +314,9 @@ const PERMANENT_FAULTS = {
 };
 
 for (const [problem, injectedFaults] of Object.entries(PERMANENT_FAULTS)) {
-  test(`reports an attachment that ${problem}, and writes the other documents`, async (t) => {
+  test(`reports an attachment that ${problem}, and writes the documents before it`, async (t) => {
     const docs = makeDocsWithAttachments(12);
-    const otherIds = docs.map(({ _id }) => _id).filter((id) => id !== 'note-00005');
+    const earlierIds = docs.slice(0, 5).map(({ _id }) => _id);
     const { couch, database, url } = await setupServer(t, { docs });
     const db = createLocalDb(t, withWasm);
     for (const fault of injectedFaults) couch.faults.add(fault);
@@ -327,7 +327,7 @@ for (const [problem, injectedFaults] of Object.entries(PERMANENT_FAULTS)) {
     assert.match(error.message, /note-00005 at 1-\w+: .*/);
     const { rows } = await db.allDocs();
     const writtenIds = rows.map(({ id }) => id);
-    assert.deepEqual(writtenIds, otherIds);
+    assert.deepEqual(writtenIds, earlierIds);
 
     // Once the server works again, the next pull fetches the failed document.
     couch.faults.clear();

@@ -91,13 +91,16 @@ for (const [pathName, path] of Object.entries(DOWNLOAD_PATHS)) {
     assert.equal(couch.countRequests(/&_=/), 1, 'the second download bypasses caches');
   });
 
-  test(`${pathName}: reports an attachment whose downloads all differ, and stores the others`, async (t) => {
-    const { couch, db, remote } = await setupPull(t, path);
+  test(`${pathName}: reports an attachment whose downloads all differ, and stores it once it is intact`, async (t) => {
+    const { couch, db, remote, pullAndCompare } = await setupPull(t, path);
     damagePhoto(couch, Infinity);
 
-    await assert.rejects(db.replicate.from(remote), { code: 'fast_sync_attachment' });
+    const error = { code: 'fast_sync_attachment', id: 'note-00000' };
+    await assert.rejects(db.replicate.from(remote), error);
 
-    assert.equal((await db.allDocs()).rows.length, DOC_COUNT - 1);
+    assert.deepEqual((await db.allDocs()).rows, []);
+    couch.faults.clear();
+    await pullAndCompare();
   });
 
   test(`${pathName}: accepts attachments that the server stores compressed`, async (t) => {

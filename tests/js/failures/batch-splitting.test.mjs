@@ -178,3 +178,14 @@ test('stops sending the rest of a split batch after cancel()', TIMEOUT, async (t
   const lateWrites = countWrites() - writesAtCancel;
   assert.ok(lateWrites <= 1, `${lateWrites} writes after cancel()`);
 });
+
+test('asks a small server for no more documents at once than `batch_size`', async (t) => {
+  const largeDocs = makeDocs(100, 600).map((doc) => ({ ...doc, text: 'x'.repeat(20_000) }));
+  const { couch, url } = await setupServer(t, { docs: [...makeDocs(600), ...largeDocs] });
+  const db = createLocalDb(t, withWasm);
+
+  const result = await db.replicate.from(url, { batch_size: 50, batches_limit: 50 });
+
+  const sizes = couch.findRequests(/_bulk_get/).map(({ bodyJSON }) => bodyJSON.docs.length);
+  assert.deepEqual([result.docs_written, Math.max(...sizes)], [700, 50]);
+});

@@ -1,5 +1,5 @@
-// Tests that failures are isolated: a problem with one document or with the local database does not
-// keep the other documents from replicating, and a failed document is never treated as replicated.
+// Tests a problem with one document or with the local database: the documents before it are
+// replicated, those behind it wait, and a failed document is never treated as replicated.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -39,7 +39,7 @@ function rejectBatchesContaining(database, isInvalid) {
   };
 }
 
-test('keeps pulling later changes while the server cannot read a document', TIMEOUT, async (t) => {
+test('a live pull waits at a document that the server cannot read', TIMEOUT, async (t) => {
   const { database, url } = await setupServer(t, { docs: 30 });
   database.isShardBusy = (id) => id === 'note-00010';
   const db = createLocalDb(t, withWasm);
@@ -47,20 +47,13 @@ test('keeps pulling later changes while the server cannot read a document', TIME
   const replication = db.replicate.from(url, { live: true, retry: true });
   const error = await waitForEvent(replication, 'paused', Boolean);
   assert.match(error.message, /note-00010/);
-  assert.equal((await db.info()).doc_count, 29);
-
-  // The changes feed stays open, so new documents arrive before the next retry fails.
-  const nextFailure = waitForEvent(replication, 'requestError').then(() => 'requestError');
   database.bulkDocs(makeDocs(5, 100));
-  const firstEvent = await Promise.race([waitForEvent(replication, 'change'), nextFailure]);
-  assert.notEqual(firstEvent, 'requestError');
-  await waitFor(t, async () => (await db.info()).doc_count === 34);
+  await sleep(60_000);
+  assert.equal((await db.info()).doc_count, 10);
 
   database.isShardBusy = null;
-  await waitForEvent(replication, 'change', ({ docs }) =>
-    docs.some(({ _id }) => _id === 'note-00010'),
-  );
-  assert.equal((await db.info()).doc_count, 35);
+  await waitForEvent(replication, 'paused', (lastError) => !lastError);
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   replication.cancel();
   await replication;
 });
@@ -77,7 +70,7 @@ test('isolates an unreadable document on a server without _bulk_get', TIMEOUT, a
 
   await assert.rejects(db.replicate.from(url), { id: 'note-00010' });
 
-  assert.equal((await db.info()).doc_count, 29);
+  assert.equal((await db.info()).doc_count, 10);
 });
 
 test('does not treat a local read error as a missing document', TIMEOUT, async (t) => {
@@ -101,7 +94,7 @@ test('does not treat a local read error as a missing document', TIMEOUT, async (
   assert.equal(database.docs.size, 20);
 });
 
-test('pushes the other documents if a local attachment cannot be read', TIMEOUT, async (t) => {
+test('pushes the documents before an unreadable local attachment', TIMEOUT, async (t) => {
   const { database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   await db.bulkDocs([
@@ -116,15 +109,15 @@ test('pushes the other documents if a local attachment cannot be read', TIMEOUT,
     callback(Object.assign(new Error('attachment data not found'), { status: 404 }));
   };
 
-  await assert.rejects(db.replicate.to(url));
-  assert.equal(database.docs.size, 10);
+  await assert.rejects(db.replicate.to(url), { id: 'broken' });
+  assert.equal(database.docs.size, 5);
 
   db._getAttachment = originalGetAttachment;
   await db.replicate.to(url);
   assert.equal(database.docs.size, 11);
 });
 
-test('isolates many documents that cause a 400, one with an attachment', TIMEOUT, async (t) => {
+test('stops at the first of many documents that cause a 400', TIMEOUT, async (t) => {
   const { database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
   const photo = { content_type: 'image/jpeg', data: Buffer.alloc(300_000, 1) };
@@ -133,9 +126,12 @@ test('isolates many documents that cause a 400, one with an attachment', TIMEOUT
   // 21 of the 101 documents are invalid: the one with the photo, and twice ten notes in a row.
   rejectBatchesContaining(database, (id) => id === 'invalid' || /^note-001[13]/.test(id));
 
-  await assert.rejects(db.replicate.to(url, { batch_size: 50 }), { name: 'bad_request' });
+  await assert.rejects(db.replicate.to(url, { batch_size: 50 }), { name: 'bad_request', id: 'invalid' });
 
-  assert.equal(database.docs.size, 80);
+  assert.equal(database.docs.size, 30);
+  database.isShardBusy = null;
+  await db.replicate.to(url);
+  assertSameDatabase(await takeSnapshot(db), takeServerSnapshot(database));
 });
 
 test(
@@ -337,7 +333,7 @@ test('isolates an attachment that is always truncated', TIMEOUT, async (t) => {
 
   await assert.rejects(db.replicate.from(url), /photo at 1-.*the response is not valid JSON/);
 
-  assert.equal((await db.info()).doc_count, 25);
+  assert.equal((await db.info()).doc_count, 20);
 });
 
 test('pulls attachments whose names are not valid URL paths', TIMEOUT, async (t) => {

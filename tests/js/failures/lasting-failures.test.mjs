@@ -1,4 +1,4 @@
-// Tests invariant 17: the app hears of a failure when it happens, and little is sent until then.
+// Tests that the app hears of a failure when it happens, and little is sent until then.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -49,7 +49,7 @@ for (const filesLast of [false, true]) {
   describe(`30 refused photos, with filesLast: ${filesLast}`, TIMEOUT, () => {
     const fastSync = { ...SMALL_BUFFER, filesLast };
 
-    test('a live push reports the first, backs off, and still uploads notes', async (t) => {
+    test('a live push reports the first, backs off, and only lets notes pass with filesLast', async (t) => {
       const { couch, database, db, url } = await setupPush(t, [
         ...makePhotos(30),
         { _id: 'behind' },
@@ -65,10 +65,11 @@ for (const filesLast of [false, true]) {
       const shownErrors = new Set();
       push.on('status', (status) => shownErrors.add(status.error?.name));
       await sleep(300_000);
-      assert.ok(database.docs.has('behind'));
+      assert.equal(database.docs.has('behind'), filesLast);
       assert.ok(refusal.hits <= 65, `${refusal.hits} uploads in five minutes`);
       await db.put({ _id: 'later' });
-      await waitFor(t, () => database.docs.has('later'));
+      await sleep(10_000);
+      assert.equal(database.docs.has('later'), filesLast);
       assert.deepEqual([...shownErrors], ['enospc']);
 
       refusal.remove();
@@ -97,7 +98,7 @@ for (const filesLast of [false, true]) {
       assert.ok(sentIds.size <= 15, `${sentIds.size} photos were sent`);
     });
 
-    test('a live pull reports them, and downloads the note behind them', async (t) => {
+    test('a live pull reports them, and only lets a note pass with filesLast', async (t) => {
       const { couch, database, url } = await setupServer(t, { docs: makePhotos(30) });
       database.put({ _id: 'behind' });
       const refusal = refuse(couch, { path: /photo-|attachments=true/ }, 403);
@@ -106,7 +107,7 @@ for (const filesLast of [false, true]) {
 
       assert.equal((await waitForEvent(pull, 'paused'))?.status, 403);
       await sleep(120_000);
-      await db.get('behind');
+      assert.equal((await db.info()).doc_count, filesLast ? 1 : 0);
 
       refusal.remove();
       await waitForEvent(pull, 'paused', (error) => !error);
@@ -130,15 +131,15 @@ test('a deletion does not pass the files that have ended an attempt', TIMEOUT, a
   assert.equal(database.docs.size, 0);
 });
 
-test('reports a failure once, and continues with other documents', TIMEOUT, async (t) => {
-  const { couch, db, url } = await setupPush(t, [...makePhotos(1), ...makeDocs(20)]);
+test('a one-shot push ends at its first failing document', TIMEOUT, async (t) => {
+  const { couch, database, db, url } = await setupPush(t, [...makePhotos(1), ...makeDocs(20)]);
   refuse(couch, isPhotoUpload);
   const push = db.replicate.to(url, { batch_size: 10 });
   const events = recordActivity(push);
 
   await assert.rejects(push, { id: 'photo-0' });
 
-  assert.deepEqual(events, ['active', 'paused(error)', 'active']);
+  assert.deepEqual([events, database.docs.size], [['active'], 0]);
 });
 
 test(
@@ -175,20 +176,6 @@ test('a quota ends a one-shot push despite an earlier success', TIMEOUT, async (
   assert.ok(refusal.hits <= 25, `${refusal.hits} uploads`);
 });
 
-test('a document that always fails does not block the retries of others', TIMEOUT, async (t) => {
-  const { couch, database, db, url } = await setupPush(t, [...makePhotos(1), ...makeDocs(5)]);
-  refuse(couch, isPhotoUpload);
-  const outage = refuse(couch, { path: /_bulk_docs/ });
-  const push = db.replicate.to(url, LIVE);
-  await waitForEvent(push, 'requestError');
-
-  outage.remove();
-  await waitForEvent(push, 'requestError');
-  push.cancel();
-
-  assert.equal(database.docs.size, 5);
-});
-
 for (const count of [5, 50]) {
   test(`${count} documents keep their order once the server has recovered`, TIMEOUT, async (t) => {
     const docs = makeDocs(count);
@@ -223,7 +210,7 @@ test('a sync reports a failing upload while its pull is busy', TIMEOUT, async (t
   sync.cancel();
 });
 
-test('emits "active" when the upload of a deferred file resumes', TIMEOUT, async (t) => {
+test('emits "active" when the upload of a skipped file resumes', TIMEOUT, async (t) => {
   const { couch, database, db, url } = await setupPush(t, makePhotos(1));
   const upload = couch.faults.add({ when: isPhotoUpload, times: Infinity, action: faults.hang() });
   const sync = db.sync(url, { ...LIVE, fastSync: { filesLast: true } });

@@ -1,5 +1,5 @@
 // Tests revisions that `_bulk_get` does not return, because a replica lags, the revision no longer
-// exists, or its result is an error. Such a revision must never block the other documents.
+// exists, or its result is an error. Such a revision must never be skipped.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -145,7 +145,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 
       const pull = db.replicate.from(url, { batch_size: 10 });
       await assert.rejects(pull.then(), { code: 'fast_sync_row', message: /note-00007.*missing/ });
-      assert.equal((await db.info()).doc_count, 59);
+      assert.equal((await db.info()).doc_count, 7);
       assert.deepEqual(pull.fastSync.stats.goneRevisions, []);
 
       fault.remove();
@@ -178,14 +178,14 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     const { couch, database, fault, db, pull } = await startBlockedPull(t, PouchDB, options);
 
     database.put({ _id: 'later' });
-    await waitForEvent(pull, 'change', ({ docs }) => docs[0]._id === 'later');
+    couch.clearLog();
     await sleep(HOUR_MS);
-    const passes = couch.findRequests(/_changes/).filter(({ query }) => query.since === '0');
-    assert.ok(passes.length <= 7, `the feed was read ${passes.length} times`);
-    assert.ok(couch.countRequests(BULK_GET) < 200, 'the retries have a backoff');
+    assert.equal((await db.info()).doc_count, 7);
+    const downloadCount = couch.countRequests(BULK_GET);
+    assert.ok(downloadCount <= 200, `${downloadCount} downloads in 60 attempts`);
 
     fault.remove();
-    await waitForEvent(pull, 'change');
+    await waitForEvent(pull, 'paused', (error) => !error);
     assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
     pull.cancel();
   });

@@ -60,7 +60,7 @@ for (const status of [400, 401, 429]) {
   });
 }
 
-test('stores the other documents if one attachment cannot be read', async (t) => {
+test('stores the documents before an attachment that cannot be read', async (t) => {
   const { couch, db, url, assertEqual } = await setupTransfer(
     t,
     withoutWasm,
@@ -71,7 +71,7 @@ test('stores the other documents if one attachment cannot be read', async (t) =>
 
   await assert.rejects(db.replicate.from(url), { id: 'new-note-00002' });
 
-  assert.equal((await db.allDocs({ startkey: 'new-', endkey: 'new.' })).rows.length, 4);
+  assert.equal((await db.allDocs({ startkey: 'new-', endkey: 'new.' })).rows.length, 2);
   couch.faults.clear();
   await db.replicate.from(url);
   await assertEqual();

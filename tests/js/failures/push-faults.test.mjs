@@ -258,7 +258,7 @@ testParity(
   },
 );
 
-for (const { cause, status, body, extraEvents = [] } of [
+for (const { cause, status, body } of [
   {
     cause: 'the session expires',
     status: 401,
@@ -273,20 +273,16 @@ for (const { cause, status, body, extraEvents = [] } of [
     cause: 'the server has an internal error',
     status: 500,
     body: { error: 'internal_server_error', reason: 'No DB shards could be opened.' },
-    // The plugin tries further documents after the first, whose failure it reports at once. It
-    // reports again when they have all failed for a few seconds.
-    extraEvents: ['paused with error', 'active', 'paused with error'],
   },
 ]) {
   testParity(
     `fails with a ${status} if ${cause}`,
-    async ({ db, url, couch, usesPlugin }) => {
+    async ({ db, url, couch }) => {
       await db.bulkDocs(makeDocs(60));
       couch.faults.add({ when: BULK_DOCS, times: Infinity, action: faults.status(status, body) });
 
       const { events, error } = await recordEvents(db.replicate.to(url)).ended;
 
-      if (usesPlugin) assert.deepEqual(events.splice(1, extraEvents.length), extraEvents);
       return { events, error: summarizeError(error), failures: error.result.doc_write_failures };
     },
     {

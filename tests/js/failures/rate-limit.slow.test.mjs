@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
@@ -124,6 +125,29 @@ describe('a rate limit whose responses have no CORS headers', () => {
     assert.ok(limitEnd, 'the limit was reached');
     assert.equal(result.docs_written, 5);
   });
+});
+
+test('a quota for uploads does not delay the notes of another device', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
+  const db = createLocalDb(t, withWasm);
+  const sync = db.sync(url, { live: true, retry: true });
+  await waitForEvent(sync, 'paused');
+  const quota = couch.faults.add({
+    when: { path: /_bulk_docs/ },
+    times: Infinity,
+    action: faults.status(429, { error: 'too_many_requests' }, { 'Retry-After': '1800' }),
+  });
+  await db.put({ _id: 'mine' });
+
+  for (const _id of ['a', 'b', 'c']) {
+    await sleep(3_000);
+    database.put({ _id });
+    await sleep(1_000);
+    await db.get(_id);
+  }
+
+  assert.equal(quota.hits, 1);
+  sync.cancel();
 });
 
 test('sends no new requests once the credentials have expired', TIMEOUT, async (t) => {

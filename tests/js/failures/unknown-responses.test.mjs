@@ -127,3 +127,34 @@ test("fails if the app's revsDiff returns an error as its result", async (t) => 
 
   await assert.rejects(db.replicate.from(url), { message: /has no `missing`/ });
 });
+
+for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
+  test(`${variant}: pulls everything if each page claims that nothing is pending`, async (t) => {
+    const { couch, url } = await setupServer(t, { docs: 3_000 });
+    alterResponses(couch, /_changes/, (body) => ({ ...body, pending: 0 }));
+
+    const result = await createLocalDb(t, PouchDB).replicate.from(url);
+
+    assert.equal(result.docs_written, 3_000);
+  });
+
+  test(`${variant}: a push soon fails if a firewall answers uploads with a web page`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 1 });
+    const db = createLocalDb(t, PouchDB);
+    await db.bulkDocs(makeDocs(150, 100));
+    const firewall = couch.faults.add({
+      when: { path: /_bulk_docs/ },
+      times: Infinity,
+      action: faults.html(200),
+    });
+    const startedAt = performance.now();
+
+    await assert.rejects(db.replicate.to(url));
+
+    const elapsedMs = performance.now() - startedAt;
+    assert.ok(elapsedMs <= 5_000 && firewall.hits <= 10, `${firewall.hits} in ${elapsedMs} ms`);
+    firewall.remove();
+    await db.replicate.to(url);
+    assert.equal(database.docs.size, 151);
+  });
+}

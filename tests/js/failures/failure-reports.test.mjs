@@ -1,4 +1,4 @@
-// Tests invariant 17 for requests that are being retried: when the app is told, what a failure costs
+// Tests requests that are being repeated: when the app is told, what a failure costs
 // and how soon work resumes, compared with the built-in replicator. All times are virtual.
 
 import assert from 'node:assert/strict';
