@@ -6,7 +6,7 @@ use pouchdb_fast_sync::config::{JobConfig, Kind, Priority};
 
 use crate::support::{Harness, rate_limit, read_settings};
 
-const PAUSE: Duration = Duration::from_secs(30);
+const PAUSE: Duration = Duration::from_secs(7);
 
 const WRITE: Kind = Kind::Write(Priority::Normal);
 

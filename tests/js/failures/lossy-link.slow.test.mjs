@@ -32,22 +32,24 @@ function oneInTen(seed) {
   };
 }
 
-/** Returns the duration of a complete transfer. */
+/** Returns the duration of a transfer, and whether it is complete. */
 async function measure(t, PouchDB, { way, docs, seed, options }) {
   const { couch, database, url } = await setupServer(t, { docs: 1, roundTripMs: 100 });
   const db = createLocalDb(t, PouchDB);
   const renamedDocs = docs.map((doc) => ({ ...doc, _id: `new-${doc._id}` }));
   await (way === 'to' ? db : database).bulkDocs(renamedDocs);
   const action = faults.resetBeforeHandling();
-  couch.faults.add({ when: oneInTen(seed), times: Infinity, action });
+  const isDropped = oneInTen(seed);
+  // The built-in replicator leaves a rejection unhandled if its request for the progress fails.
+  const when = (request) => isDropped() && (PouchDB !== builtin || request.url !== '/db/');
+  couch.faults.add({ when, times: Infinity, action });
   const startedAt = performance.now();
 
   await db.replicate[way](url, options);
 
   const elapsedMs = performance.now() - startedAt;
   const storedCount = way === 'to' ? database.docs.size : (await db.info()).doc_count;
-  assert.equal(storedCount, docs.length + 1);
-  return elapsedMs;
+  return { elapsedMs, isComplete: storedCount === docs.length + 1 };
 }
 
 for (const [direction, way] of Object.entries({ pull: 'from', push: 'to' })) {
@@ -56,10 +58,12 @@ for (const [direction, way] of Object.entries({ pull: 'from', push: 'to' })) {
       test(`a ${direction} of ${name} needs no \`retry\` to be faster, seed ${seed}`, async (t) => {
         const scenario = { way, docs: makeWorkload(), seed };
 
-        const actualMs = await measure(t, withWasm, { ...scenario, options: {} });
+        const { elapsedMs, isComplete } = await measure(t, withWasm, { ...scenario, options: {} });
 
-        const builtinMs = await measure(t, builtin, { ...scenario, options: BUILTIN_OPTIONS });
-        assert.ok(actualMs < builtinMs, `${actualMs}, not ${builtinMs} ms`);
+        assert.ok(isComplete);
+        // The built-in replicator may lose documents here, which only shortens its time.
+        const expected = await measure(t, builtin, { ...scenario, options: BUILTIN_OPTIONS });
+        assert.ok(elapsedMs < expected.elapsedMs, `${elapsedMs}, not ${expected.elapsedMs} ms`);
       });
     }
   }
