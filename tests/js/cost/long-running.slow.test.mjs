@@ -123,24 +123,25 @@ test(
   },
 );
 
-test(
-  'limits retries of a document that fails for an hour, and still pulls new documents',
-  { timeout: 60_000 },
-  async (t) => {
-    const { couch, database, db, sync } = await startIdleSync(t, withWasm);
+test('a document that keeps failing costs at most twice the requests of PouchDB', async (t) => {
+  async function countRequests(PouchDB) {
+    const { couch, database, db, sync } = await startIdleSync(t, PouchDB);
+    const when = faults.requestContains('unreadable');
+    const fault = couch.faults.add({ when, times: Infinity, action: faults.status(500) });
+    database.bulkDocs([{ _id: 'unreadable' }, { _id: 'new' }]);
+    await sleep(3 * MINUTE_MS);
+    const requestCount = couch.countRequests();
 
-    database.isShardBusy = (id) => id === 'unreadable';
-    database.bulkDocs([{ _id: 'unreadable' }]);
-    await sleep(HOUR_MS);
-    // PouchDB starts an attempt of several requests about once a second.
-    assert.ok(couch.countRequests() < HOUR_MS / 1000, `${couch.countRequests()} requests`);
-
-    database.bulkDocs([{ _id: 'new' }]);
-    await sleep(70_000);
-    assert.equal((await db.get('new'))._id, 'new');
+    fault.remove();
+    await waitFor(t, async () => (await db.info()).doc_count === 22);
     await stopSync(sync);
-  },
-);
+    return requestCount;
+  }
+
+  const [expected, actual] = [await countRequests(builtin), await countRequests(withWasm)];
+
+  assert.ok(actual <= 2 * expected, `${actual} requests, and ${expected} with PouchDB`);
+});
 
 test('releases the memory of cancelled replications', { timeout: 60_000 }, async (t) => {
   const { couch, url } = await setupServer(t, { docs: 500 });

@@ -52,7 +52,7 @@ function countParsed(t, docsOfRow) {
   const counter = { count: 0 };
   JSON.parse = (text, reviver) => {
     const value = parse(text, reviver);
-    const rows = value?.results ?? [value];
+    const rows = value?.results ?? [value].flat();
     counter.count += rows.flatMap((row) => docsOfRow(row ?? {})).filter(isLarge).length;
     return value;
   };

@@ -73,8 +73,8 @@ for (const hasAttachments of [false, true]) {
     const result = await pull(createLocalDb(t, withWasm), url);
 
     assert.equal(result.docs_written, 1000);
-    // Attachment URLs start with /db/note.
-    const databaseRequestCount = couch.countRequests(/\/db\/(?!note)/);
+    // Attachments have URLs that start with /db/note, or are requested in bulk.
+    const databaseRequestCount = couch.countRequests(/\/db\/(?!note|.*attachments=true)/);
     const serverInfoRequestCount = couch.countRequests(/ \/$/);
     assert.ok(
       databaseRequestCount + serverInfoRequestCount <= 10,

@@ -23,7 +23,7 @@ async function setupPull(t, photoBytes = 300_000) {
     ...doc,
     _attachments: { photo: { content_type: `image/x-${index}`, data: photo.toString('base64') } },
   }));
-  const server = await setupServer(t, { docs });
+  const server = await setupServer(t, { docs, roundTripMs: 20 });
   return { ...server, docs, photo, db: createLocalDb(t, PouchDB) };
 }
 

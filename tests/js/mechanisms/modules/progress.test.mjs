@@ -27,11 +27,10 @@ test('a document of a later batch does not count for the current one', () => {
   assert.equal(progress.estimate().pendingChanges, 2);
 });
 
-test('a held document that reads its file again does not hide a waiting note', () => {
+test('a skipped document that turns out to have a file does not hide a later note', () => {
   const progress = new ProgressMeter(() => {});
-  const ids = ['album', 'note'];
-  progress.startBatch([row('album', '1-a'), row('note', '1-a')], 0);
-  progress.finishBatch(ids, new Set(ids), new Set(['album']));
+  progress.startBatch([row('album', '1-a')], 1);
+  progress.finishBatch(['album'], new Set(['album']));
 
   progress.expectFiles({
     revision: { id: 'album', rev: '1-a' },
