@@ -122,7 +122,8 @@ for (const status of [403, 404, 406, 500]) {
     await db.replicate.from(url);
 
     assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-    assert.equal(couch.countRequests(/_bulk_get(?!.*attachments)/), 1);
+    // A server error may hide a restore, so what was read before the checkpoints is read again.
+    assert.equal(couch.countRequests(/_bulk_get(?!.*attachments)/), status === 500 ? 2 : 1);
     assert.equal(couch.countRequests(BULK_JSON_REQUEST.path), 1);
     assert.equal(couch.countRequests(/GET \/db\/note/), 0);
   });

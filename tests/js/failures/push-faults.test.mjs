@@ -150,7 +150,7 @@ testParity(
       const { _id, _rev } = await db.get('note-large');
       assert.deepEqual([error.name, error.id, error.rev], ['document_too_large', _id, _rev]);
       const reportedCount = changes.reduce((sum, { docs }) => sum + docs, 0);
-      assert.equal(reportedCount, 60, 'the other documents emit a change');
+      assert.equal(reportedCount, 60, 'the earlier documents emit a change');
     }
     return { events: events.filter((name) => name !== 'change'), status: error.status };
   },

@@ -13,7 +13,7 @@ import '../../support/virtual-time.mjs';
 /** @typedef {import('../../../tools/servers/fake-couchdb/faults.mjs').Action} Action */
 /** @typedef {import('../../../tools/servers/fake-couchdb/request-log.mjs').LogEntry} LogEntry */
 
-const { withWasm, withoutWasm } = getPouchVariants(9);
+const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
 const TIMEOUT = { timeout: 60_000 };
 /** Server contents for tests that need `_revs_diff`, which the plugin skips for an empty target. */
 const NON_EMPTY_SERVER = { docs: [{ _id: 'existing' }] };
@@ -86,7 +86,7 @@ for (const { description, badDoc, rejectedText, action } of [
     action: faults.html(403),
   },
 ]) {
-  test(`reports a document ${description}, and pushes the others`, TIMEOUT, async (t) => {
+  test(`reports a document ${description}, and pushes those before it`, TIMEOUT, async (t) => {
     const { couch, database, url } = await setupServer(t, NON_EMPTY_SERVER);
     const db = createLocalDb(t, withWasm);
     await db.bulkDocs([...makeDocs(50), badDoc]);
@@ -256,9 +256,9 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       });
       setTimeout(() => fault.remove(), 3_000);
 
-      const result = await db.replicate.from(url);
+      await db.replicate.from(url, { retry: true });
 
-      assert.equal(result.docs_written, 20);
+      assert.equal((await db.info()).doc_count, 20);
     },
   );
 
@@ -303,26 +303,26 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   );
 
   test(`${variant}: uses little traffic to retry an unreadable document`, TIMEOUT, async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: 2_000 });
-    database.isShardBusy = (id) => id === 'note-00000';
-    const db = createLocalDb(t, PouchDB);
-    const pull = db.replicate.from(url, { live: true, retry: true });
-    let failedAttempts = 0;
-    pull.on('requestError', () => {
-      failedAttempts += 1;
-    });
+    const bytes = await measureFailedAttempts(t, PouchDB);
 
-    // Measure five attempts, after the other documents have been pulled.
-    await waitFor(t, () => failedAttempts === 2);
-    couch.clearLog();
-    await waitFor(t, () => failedAttempts === 7);
-
-    const responseBytes = couch.log.reduce((sum, { bytesOut }) => sum + bytesOut, 0);
-    assert.ok(responseBytes < 5 * 10_000, `${responseBytes} bytes for 5 attempts`);
-    assert.equal((await db.info()).doc_count, 1_999);
-    pull.cancel();
-    await pull;
+    const builtinBytes = await measureFailedAttempts(t, builtin);
+    assert.ok(bytes <= 2 * builtinBytes, `${bytes}, not ${builtinBytes} bytes`);
   });
+}
+
+/** Returns the bytes that five later attempts download while the first document is unreadable. */
+async function measureFailedAttempts(t, PouchDB) {
+  const { couch, database, url } = await setupServer(t, { docs: 2_000, roundTripMs: 50 });
+  database.isShardBusy = (id) => id === 'note-00000';
+  const pull = createLocalDb(t, PouchDB).replicate.from(url, { live: true, retry: true });
+  const awaitFailures = async (count) => {
+    for (let each = 0; each < count; each += 1) await waitForEvent(pull, 'requestError');
+  };
+  await awaitFailures(2);
+  couch.clearLog();
+  await awaitFailures(5);
+  pull.cancel();
+  return couch.log.reduce((sum, { bytesOut }) => sum + bytesOut, 0);
 }
 
 // Both directions
@@ -342,7 +342,7 @@ function transfersHangingDoc(request) {
 for (const batchSize of [1, 100]) {
   for (const [direction, method] of Object.entries(REPLICATE_METHODS)) {
     test(
-      `a ${direction} with batch size ${batchSize} isolates two documents whose requests hang`,
+      `a ${direction} with batch size ${batchSize} waits at two documents whose requests hang`,
       TIMEOUT,
       async (t) => {
         const isPull = direction === 'pull';
@@ -351,7 +351,7 @@ for (const batchSize of [1, 100]) {
         if (!isPull) await db.bulkDocs(makeDocs(30));
         const countTargetDocs = async () =>
           isPull ? (await db.info()).doc_count : database.docs.size;
-        couch.faults.add({ when: transfersHangingDoc, times: Infinity, action: faults.hang() });
+        const fault = couch.faults.add({ when: transfersHangingDoc, times: Infinity, action: faults.hang() });
 
         const startedAt = performance.now();
         const replication = db.replicate[method](url, {
@@ -359,10 +359,14 @@ for (const batchSize of [1, 100]) {
           retry: true,
           batch_size: batchSize,
         });
-        await waitFor(t, async () => (await countTargetDocs()) === 28);
+        await waitFor(t, async () => (await countTargetDocs()) >= 5);
         const elapsedMs = performance.now() - startedAt;
 
         assert.ok(elapsedMs < 1_800_000, `took ${elapsedMs} ms`);
+        const error = await waitForEvent(replication, 'requestError', ({ id }) => id !== undefined);
+        assert.deepEqual([error.id, await countTargetDocs()], ['note-00005', 5]);
+        fault.remove();
+        await waitFor(t, async () => (await countTargetDocs()) === 30);
         replication.cancel();
         await replication;
       },

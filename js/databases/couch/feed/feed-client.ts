@@ -15,6 +15,7 @@ import {
 } from '../../../http/error-classes.js';
 import type { EarlyResults } from '../../../http/results-parser.js';
 import { retryAfterOf } from '../../../http/retry-after.js';
+import { ResponseTooLargeError } from '../../../http/size-limits.js';
 import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
 import {
   buildChangesPath,
@@ -120,8 +121,7 @@ export class FeedClient {
         if (throttling) throw throttling.error;
         return await request();
       } catch (error) {
-        // After a 401, any other request would count as another failed login.
-        if (signal.aborted || hasStatus(error, 401)) throw error;
+        if (signal.aborted || endsFeed(error)) throw error;
         tries += 1;
         const isRefused = isPermanent(error) || hasErrorClass(error, 'rejected', 'tooLarge');
         const isLast = isRefused || Boolean(failures?.isLasting('feed'));
@@ -141,7 +141,7 @@ export class FeedClient {
    * @throws The error, if the feed has failed.
    */
   prepareReplacement(error: unknown): void {
-    if (this.#options.signal.aborted || hasStatus(error, 401)) throw error;
+    if (this.#options.signal.aborted || endsFeed(error)) throw error;
     if (isThrottled(error)) this.#throttling = { error };
   }
 
@@ -290,4 +290,9 @@ export class FeedClient {
     const wasStreamed = firstByteAt !== undefined && endedAt - firstByteAt > MIN_STREAMING_MS;
     if (request.isLongPoll && wasStreamed) bufferingOrigins.delete(source.liveness.origin);
   }
+}
+
+/** Any other request would count as another failed login, or get another endless response. */
+function endsFeed(error: unknown): boolean {
+  return hasStatus(error, 401) || error instanceof ResponseTooLargeError;
 }
