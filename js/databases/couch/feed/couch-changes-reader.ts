@@ -40,6 +40,7 @@ export class CouchChangesReader implements ChangesReader {
     const { sizerKey = this } = options;
     const sizer = sizers.get(sizerKey) ?? new PageSizer(batchSize, isFiltered);
     sizers.set(sizerKey, sizer);
+    sizer.startAt(formatSeq(since));
     const buffer = new ChangeBuffer(options, sizer, this.#updated);
     this.#options = options;
     this.#buffer = buffer;

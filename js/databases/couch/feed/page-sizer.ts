@@ -5,7 +5,7 @@
 // A server may search for a long time to fill a filtered page, and a proxy may hold back its rows
 // until then. So those pages start at PouchDB's size, and only grow as far as the search is fast.
 import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';
-import { isNetworkError, isThrottled, isTimeout } from '../../../http/error-classes.js';
+import { isNetworkError, isThrottled, isTimeout, mayBeOutage } from '../../../http/error-classes.js';
 import type { PageParams } from '../../../protocol/changes.js';
 import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../../common/changes-reader.js';
 
@@ -53,6 +53,9 @@ export class PageSizer {
   readonly #isFiltered: boolean;
   #rows: number;
   #maxRows = Infinity;
+  /** A page that may have met an outage ends the attempt, so the next one must not grow to it again. */
+  #maxGrownRows = MAX_PAGE_ROWS;
+  #startSeq: string | undefined;
   #hasFallenBack = false;
   #supportsSeqInterval = false;
 
@@ -77,6 +80,12 @@ export class PageSizer {
   /** A poll has no parameter that PouchDB's live feed lacks. A page has, until it falls back. */
   isBuiltin(kind: RequestKind): boolean {
     return (kind === 'poll' || this.#hasFallenBack) && this.rows <= this.#builtinRows;
+  }
+
+  /** Call this for each attempt. Once the checkpoint has advanced, larger pages get another try. */
+  startAt(seq: string): void {
+    if (seq !== this.#startSeq) this.#maxGrownRows = MAX_PAGE_ROWS;
+    this.#startSeq = seq;
   }
 
   /** Only CouchDB supports `seq_interval`, and a filtered feed needs the sequence of every row. */
@@ -128,11 +137,18 @@ export class PageSizer {
     if ((this.#hasFallenBack || this.#isFiltered) && receivedRows < this.rows) return;
     let factor = this.#isFiltered ? TARGET_FILTERED_PAGE_MS / elapsedMs : GROWTH_FACTOR;
     if (this.#hasFallenBack) factor = Math.min(factor, CAUTIOUS_GROWTH_FACTOR);
-    this.#rows = Math.max(this.#rows, Math.min(MAX_PAGE_ROWS, Math.ceil(this.#rows * factor)));
+    const grownRows = Math.min(this.#maxGrownRows, Math.ceil(this.#rows * factor));
+    this.#rows = Math.max(this.#rows, grownRows);
   }
 
   /** Call this for each failed try. Returns true if the next one falls back to PouchDB's request. */
-  shrink(kind: RequestKind, { error, tries, isLast }: FailedTry): boolean {
+  shrink(kind: RequestKind, failedTry: FailedTry): boolean {
+    const fallsBack = this.#shrink(kind, failedTry);
+    if (mayBeOutage(failedTry.error)) this.#maxGrownRows = Math.max(this.#rows, this.#builtinRows);
+    return fallsBack;
+  }
+
+  #shrink(kind: RequestKind, { error, tries, isLast }: FailedTry): boolean {
     const wasBuiltin = this.isBuiltin(kind);
     const isWaitedOut = wasBuiltin || (!isLast && tries < THROTTLED_TRIES_BEFORE_FALLBACK);
     if (isThrottled(error) && isWaitedOut) return false;
