@@ -295,6 +295,7 @@ export class Pipeline {
   }
 
   #isQueueFull(isCaughtUp: boolean): boolean {
+    if (this.#isCareful) return this.#queue.length > 0 || this.#isCallerBusy;
     const changeCount = this.#queue.reduce((sum, { page }) => sum + page.changes.length, 0);
     return (
       changeCount >=

@@ -76,7 +76,7 @@ export class Direction {
   readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
   readonly builtinLimits: BuiltinLimits;
-  /** A batch has failed, and none has been written since. See `PipelineOptions.isCareful`. */
+  /** A batch or several attempts have failed, and nothing was written since. See `PipelineOptions.isCareful`. */
   isCareful = false;
   /** See `FeedControls.sizerKey`. After a backoff, the size of the pages starts anew. */
   sizerKey = {};

@@ -196,6 +196,8 @@ export class Replicator {
     const earlierCount = Math.min(this.#failedRestarts, this.#consecutiveRestarts);
     this.#failedRestarts = failure && isFailing ? earlierCount + 1 : 0;
     this.#consecutiveRestarts += 1;
+    // A request that runs ahead may fail each time before the first checkpoint is written.
+    if (failure && this.#consecutiveRestarts > 1) this.#direction.isCareful = true;
     const isWithinLimits =
       this.#consecutiveRestarts <= MAX_CONSECUTIVE_RESTARTS &&
       this.#failedRestarts <= MAX_FAILED_RESTARTS;

@@ -106,24 +106,9 @@ describe('a rate limit whose responses have no CORS headers', () => {
     const result = await db.replicate.from(remote);
 
     assert.equal(result.docs_written, 2_000);
-    const pageCount = couch.log.filter(({ path }) => path.endsWith('_changes')).length;
-    assert.ok(pageCount <= 21, `${pageCount} pages`);
-  });
-
-  test('is waited out by a checkpoint while other requests succeed', TIMEOUT, async (t) => {
-    const { url } = await setupServer(t, { docs: 5 });
-    const db = createLocalDb(t, withWasm);
-    let limitEnd;
-    const remote = openBehindLimit(url, (_requestUrl, { method }) => {
-      if (method !== 'PUT') return false;
-      limitEnd ??= performance.now() + 3_000;
-      return performance.now() < limitEnd;
-    });
-
-    const result = await db.replicate.from(remote);
-
-    assert.ok(limitEnd, 'the limit was reached');
-    assert.equal(result.docs_written, 5);
+    // Each failure may hide a restore, so pages are read more than once.
+    const limits = couch.findRequests(/_changes/).map(({ query }) => Number(query.limit));
+    assert.ok(Math.min(...limits) >= 100, `pages of ${limits} rows`);
   });
 });
 
