@@ -236,6 +236,32 @@ test('counts the five seconds from a failure of the feed that logs in', TIMEOUT,
   assert.ok(pauses.some(Boolean));
 });
 
+/** Requests that only fail once others of their replication have succeeded. */
+const LATER_REQUESTS = {
+  'a later page of the feed': ({ path, query }) => path.endsWith('_changes') && query.since !== '0',
+  'a download': { path: /_bulk_get|open_revs/ },
+  'an attachment': { path: /photo|attachments=true/ },
+  'a checkpoint': { method: 'PUT', path: /_local/ },
+};
+
+for (const [name, when] of Object.entries(LATER_REQUESTS)) {
+  for (const action of [faults.status(500), faults.resetBeforeHandling()]) {
+    test(`reports within five seconds that ${name} fails (${action.name})`, TIMEOUT, async (t) => {
+      const docs = [makeFileDoc('photo', 400_000), ...makeDocs(20)];
+      const { couch, url } = await setupServer(t, { docs, roundTripMs: 100 });
+      const fault = couch.faults.add({ when, times: Infinity, action });
+      const pull = createLocalDb(t, withWasm).replicate.from(url, LIVE);
+      t.after(() => pull.cancel());
+      const pauses = collectEvents(pull, 'paused');
+
+      await waitFor(t, () => fault.hits > 0);
+      await sleep(MAX_DELAY_MS);
+
+      assert.ok(pauses.some(Boolean));
+    });
+  }
+}
+
 test('says nothing of a failure that a quick retry ends', TIMEOUT, async (t) => {
   const { couch, db, url } = await setupSynced(t, withWasm);
   for (const path of [/_changes/, /_bulk_docs/, /_bulk_get/])
