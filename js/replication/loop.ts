@@ -142,9 +142,9 @@ export class Loop {
 
   /** The server may have been restored while a live feed was interrupted. */
   onReconnect(outageError: unknown): void {
-    // Without checkpoints nothing reveals a restore, so the feed is read again, as by PouchDB.
+    // If no checkpoint can reveal a restore, the feed is read again, as by PouchDB.
     const isUnconfirmed =
-      !this.#isWaiting || this.hasBackgroundWork || this.#context.options.checkpoint === false;
+      !this.#isWaiting || this.hasBackgroundWork || this.#checkpointer.isSourceUncheckable;
     if (outageError && isUnconfirmed) this.#direction.failures.recordOutage(outageError);
     if (!this.#stopIfInDoubt()) this.#checkpointer.checkSource();
   }

@@ -19,6 +19,7 @@ import type { TransferContext } from '../pipeline/context.js';
 import type { StartWait } from '../pipeline/hooks.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { SkippedChanges } from '../pipeline/skipped-changes.js';
+import { prepareQuorumCheck } from '../pipeline/transfer.js';
 import { transferAhead } from '../pipeline/transfer-ahead.js';
 import { startTimeout } from '../platform/timers.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
@@ -390,6 +391,7 @@ export class Startup {
       failures,
       isPrompt: this.#attempt.isRetry,
       ownCheckpoint,
+      prepareQuorumCheck: () => prepareQuorumCheck(this.#context),
       onError: (error) => this.#onCheckpointError(error),
       log,
       signal,

@@ -41,6 +41,8 @@ export interface WriteOptions {
   competesWithUploads: boolean;
   /** Leaves out the earlier sessions. */
   startsHistory: boolean;
+  /** Gives up after a 429, as PouchDB does on the source. A restore during the wait would be hidden. */
+  isOptional: boolean;
 }
 
 interface PeekOptions {
@@ -124,22 +126,28 @@ export class CheckpointStore {
    * Writes a position. CouchDB accepts any `_rev` for a `_local` document, so a conflict would not
    * reveal a restore. So the document is read and checked first.
    *
-   * @returns False if nothing was written because every try ended in a conflict.
+   * @returns False if nothing was written because every try ended in a conflict, or an optional
+   *   write was throttled.
    */
   async write(position: CheckpointPosition, options: WriteOptions): Promise<boolean> {
     const { database, failures, signal } = this.#options;
-    const { check, beforePut, competesWithUploads, startsHistory } = options;
+    const { check, beforePut, competesWithUploads, startsHistory, isOptional } = options;
     for (let conflicts = 0; conflicts < MAX_WRITE_CONFLICTS; conflicts++) {
       const stored = await this.#getForWrite({ competesWithUploads });
       check(stored);
       const put = async () => {
         beforePut();
-        await this.#put(stored, position, startsHistory ? [] : entriesOf(stored));
+        try {
+          await this.#put(stored, position, startsHistory ? [] : entriesOf(stored));
+          return true;
+        } catch (error) {
+          if (isOptional && hasStatus(error, 429)) return false;
+          throw error;
+        }
       };
       try {
         const kind = 'checkpointWrite';
-        await database.withRepeats(put, { kind, failures, competesWithUploads, signal });
-        return true;
+        return await database.withRepeats(put, { kind, failures, competesWithUploads, signal });
       } catch (error) {
         if (!hasStatus(error, 409)) throw error;
       }

@@ -73,6 +73,8 @@ export interface CheckpointerOptions {
   isPrompt: boolean;
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
+  /** A cluster node that is cut off may only reveal that in its response to a checkpoint. */
+  prepareQuorumCheck: () => () => Promise<void>;
   /** Is called if a write or a check in the background fails. */
   onError: (error: unknown) => void;
   log: Log;
@@ -164,6 +166,12 @@ export class Checkpointer {
   /** Whether a checkpoint was written since the documents were read. */
   get hasAdvanced(): boolean {
     return this.#hasAdvanced;
+  }
+
+  /** Whether {@link checkSource} is of no use, because there is no checkpoint or a cache hides it. */
+  get isSourceUncheckable(): boolean {
+    const { source, mode, restoreDetector } = this.#options;
+    return mode === false || restoreDetector.hasStaleReads(source);
   }
 
   /** Why the last checkpoint of a local source could not be written, if it could not. */
@@ -408,7 +416,9 @@ export class Checkpointer {
     // The server comes first, so that the local document can only be ahead after a restore.
     const isPull = source.isRemote && !target.isRemote;
     if (isPull) await this.#writeSource(position, settings);
+    const checkQuorum = this.#options.prepareQuorumCheck();
     const isWritten = await this.#writeStore(this.#targetStore, position, settings);
+    await checkQuorum();
     if (!isWritten) return;
     if (!isPull) await this.#writeSource(position, settings);
     throwIfAborted(this.#abandon.signal);
@@ -427,7 +437,7 @@ export class Checkpointer {
     for (const store of stores) store?.expireRead();
   }
 
-  /** Returns false if conflicts prevented the write. */
+  /** Returns false if nothing was written. See `CheckpointStore.write`. */
   async #writeStore(
     store: CheckpointStore | undefined,
     position: CheckpointPosition,
@@ -439,6 +449,7 @@ export class Checkpointer {
       check: (stored) => this.#options.restoreDetector.check(store, stored),
       beforePut: () => this.#assertMayWrite(),
       startsHistory: this.#isOverwriting,
+      isOptional: store === this.#sourceStore && !this.#isOverwriting,
     });
     this.#isPositionSaved &&= isWritten;
     return isWritten;

@@ -29,12 +29,16 @@ export class RestoreDetector {
   check(store: CheckpointStore, stored: CheckpointDoc | undefined): void {
     const { database } = store;
     if (!store.isBehind(stored)) return;
-    const count = (this.#rollbackCounts.get(database) ?? 0) + 1;
-    this.#rollbackCounts.set(database, count);
-    if (count > MAX_CONSECUTIVE_ROLLBACKS)
+    if (this.hasStaleReads(database))
       return database.log.warn('Ignoring an old checkpoint, because reads seem to be cached');
+    this.#rollbackCounts.set(database, (this.#rollbackCounts.get(database) ?? 0) + 1);
     if (store.wasOverwritten(stored)) throw new RestartRequiredError('checkpointOverwritten');
     throw new RollbackError(database);
+  }
+
+  /** Whether {@link check} would ignore a checkpoint that has gone back. */
+  hasStaleReads(database: Database): boolean {
+    return (this.#rollbackCounts.get(database) ?? 0) >= MAX_CONSECUTIVE_ROLLBACKS;
   }
 
   /** Call this after a write. */
