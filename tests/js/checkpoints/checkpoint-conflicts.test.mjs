@@ -21,10 +21,8 @@ const CHECKPOINT_CONFLICTS = {
 
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   describe(variant, { timeout: 60_000 }, () => {
-    test('advances the source checkpoint only if the target checkpoint was written', async (t) => {
-      const { database, url } = await setupServer(t, { docs: makeDocs(3) });
-      const getSourceCheckpointSeqs = () =>
-        [...database.localDocs.values()].map(({ body }) => body.last_seq);
+    test("resumes at the target's checkpoint if only the source's has advanced", async (t) => {
+      const { couch, database, url } = await setupServer(t, { docs: makeDocs(3) });
       const db = createLocalDb(t, PouchDB);
       const firstResult = await db.replicate.from(url);
       database.put({ _id: 'later' });
@@ -32,11 +30,14 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const put = t.mock.method(db, 'put', () => Promise.reject({ ...CONFLICT_BODY, status: 409 }));
       const secondResult = await db.replicate.from(url);
       assert.equal(secondResult.docs_written, 1);
-      assert.deepEqual(getSourceCheckpointSeqs(), [firstResult.last_seq]);
 
       put.mock.restore();
+      couch.clearLog();
       await db.replicate.from(url);
-      assert.deepEqual(getSourceCheckpointSeqs(), [secondResult.last_seq]);
+      assert.equal(couch.findRequests(/_changes/)[0].query.since, firstResult.last_seq);
+      const [[id, { body }]] = database.localDocs;
+      assert.equal(body.last_seq, secondResult.last_seq);
+      assert.equal((await db.get(id)).last_seq, secondResult.last_seq);
     });
 
     test('prefers `since` to the stored checkpoint despite conflicts on the target', async (t) => {

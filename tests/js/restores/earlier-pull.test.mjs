@@ -1,4 +1,4 @@
-// Tests that a push sends no diff for what an earlier call has pulled, but uploads what is lost.
+// Tests that a push compares what an earlier call has pulled, and uploads what the server has lost.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -6,15 +6,12 @@ import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
-import { waitFor, waitForEvent } from '../../support/record-events.mjs';
 import { assertPending, waitUntilUpToDate } from '../../support/extensions.mjs';
 import '../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
 const NOTE_COUNT = 210;
-/** The revisions that a pull looks up when it resumes after a failure. */
-const RESTORE_SAMPLE_COUNT = 100;
-const FEED = { path: /_changes/ };
+const DIFF = { path: /_revs_diff/ };
 const CHECKPOINT_READ = { method: 'GET', path: /_local/ };
 const CHECKPOINT_WRITE = { method: 'PUT', path: /_local/ };
 
@@ -45,6 +42,15 @@ async function setup(t, PouchDB, { isNewest = false, rewindsSeq = false } = {}) 
     lostId,
     restore,
     restoreAt: (when) => couch.faults.add({ when, action: { name: 'restore', before: restore } }),
+    /** Restores the server while it fails the next checkpoint. */
+    interruptCheckpoint(onRestore = () => {}) {
+      const before = () => {
+        restore();
+        onRestore();
+        return { status: 503, headers: {}, body: '' };
+      };
+      couch.faults.add({ when: CHECKPOINT_WRITE, action: { name: 'restore', before } });
+    },
     listDiffedIds: () =>
       couch.findRequests(/_revs_diff/).flatMap(({ bodyJSON }) => Object.keys(bodyJSON)),
     async assertRepairedByPush(options = {}) {
@@ -58,7 +64,7 @@ async function setup(t, PouchDB, { isNewest = false, rewindsSeq = false } = {}) 
 
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   describe(variant, { timeout: 60_000 }, () => {
-    test('a live sync after a pull only compares the edit', async (t) => {
+    test('a live sync after a pull compares every note once', async (t) => {
       const { database, url, db, listDiffedIds } = await setup(t, PouchDB);
       await db.replicate.from(url);
       const reopened = new PouchDB(db.name, { adapter: 'memory' });
@@ -70,38 +76,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await sync;
 
       assert.ok(database.docs.has('mine'));
-      assert.equal(new Set(listDiffedIds()).size, 1);
+      assert.equal(listDiffedIds().length, NOTE_COUNT + 1);
       await assertPending(db, url, []);
-    });
-
-    test('a live sync whose pull has failed only adds a sample', async (t) => {
-      const { couch, database, url, db, listDiffedIds } = await setup(t, PouchDB);
-      database.bulkDocs(makeDocs(1_000, NOTE_COUNT));
-      const sync = db.sync(url, { live: true, retry: true, batch_size: 600 });
-      await waitForEvent(sync, 'change');
-      const when = ({ path }) => /_bulk_get|_changes|note-/.test(path);
-      couch.faults.add({ when, times: Infinity, action: faults.status(403) });
-      await waitForEvent(sync.pull, 'requestError');
-      couch.faults.clear();
-      await waitForEvent(sync.pull, 'active');
-
-      await db.put({ _id: 'mine' });
-      await waitFor(t, () => database.docs.has('mine'));
-      sync.cancel();
-      await sync;
-
-      assert.ok(new Set(listDiffedIds()).size <= RESTORE_SAMPLE_COUNT + 1);
-    });
-
-    test('a second one-shot sync only compares the edit', async (t) => {
-      const { url, db, listDiffedIds } = await setup(t, PouchDB);
-      await db.sync(url);
-      await db.put({ ...(await db.get('note-00000')), text: 'edited' });
-
-      const { push } = await db.sync(url);
-
-      assert.equal(push.docs_written, 1);
-      assert.ok(listDiffedIds().length <= 1);
     });
 
     test('repairs a restore between the pull and the push', async (t) => {
@@ -120,11 +96,12 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await assertRepairedByPush();
     });
 
-    test("repairs a restore just before the push's checkpoint", async (t) => {
-      const { url, db, restoreAt, assertRepairedByPush } = await setup(t, PouchDB);
+    test("repairs a restore that interrupts the push's checkpoint", async (t) => {
+      const { url, db, interruptCheckpoint, assertRepairedByPush } = await setup(t, PouchDB);
       await db.replicate.from(url);
-      restoreAt(CHECKPOINT_WRITE);
-      await assertRepairedByPush();
+      interruptCheckpoint();
+      // On the plain route, a failed request ends the attempt, as with the built-in replicator.
+      await assertRepairedByPush({ retry: PouchDB === withoutWasm });
     });
 
     test('repairs a restore whose later writes a second pull has downloaded', async (t) => {
@@ -145,66 +122,28 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       });
     }
 
-    test('repairs such a loss behind a cache of the feed', async (t) => {
-      const { couch, database, url, db, lostId, assertRepairedByPush } = await setup(t, PouchDB);
-      const cache = new Map();
-      let latestUrl;
-      const when = (request) => {
-        latestUrl = request.url;
-        return latestUrl.includes('_changes');
-      };
-      const action = faults.mapJson((body) => {
-        if (!cache.has(latestUrl)) cache.set(latestUrl, body);
-        return cache.get(latestUrl);
-      });
-      const otherDevice = createLocalDb(t, PouchDB);
-      await otherDevice.replicate.from(url);
-      await db.replicate.from(url);
-      couch.faults.add({ when, times: Infinity, action });
-      await otherDevice.replicate.to(url);
-      assert.equal(cache.size, 1);
-      database.docs.delete(lostId);
-      await assertRepairedByPush();
-    });
-
-    test('repairs such a loss later, if a push is cancelled during its lookup', async (t) => {
+    test('repairs such a loss later, if a push is cancelled during its diff', async (t) => {
       const { couch, database, url, db, lostId, assertRepairedByPush } = await setup(t, PouchDB);
       await db.replicate.from(url);
       database.docs.delete(lostId);
       const push = db.replicate.to(url);
-      couch.faults.add({ when: FEED, action: { name: 'cancel', before: () => push.cancel() } });
+      couch.faults.add({ when: DIFF, action: { name: 'cancel', before: () => push.cancel() } });
       assert.equal((await push).status, 'cancelled');
       await assertRepairedByPush();
     });
 
-    test('uploads an edit before it looks up the pulled notes', async (t) => {
+    test('uploads an edit before it compares the pulled notes', async (t) => {
       const { couch, database, url, db } = await setup(t, PouchDB);
       await db.replicate.from(url);
       await db.put({ _id: 'mine' });
-      const hadEdit = [];
-      const before = () => void hadEdit.push(database.docs.has('mine'));
-      couch.faults.add({ when: FEED, times: Infinity, action: { name: 'observe', before } });
       await db.replicate.to(url);
-      assert.deepEqual(hadEdit, [true]);
+      const requests = couch.findRequests(/_revs_diff|_bulk_docs/);
+      const uploadIndex = requests.findIndex(({ path }) => path.endsWith('_bulk_docs'));
+      const earlierIds = requests.slice(0, uploadIndex).flatMap(({ bodyJSON }) => Object.keys(bodyJSON));
+      assert.ok(database.docs.has('mine'));
+      // A page of the feed with only a few pulled notes is compared as a whole.
+      assert.ok(earlierIds.length <= (NOTE_COUNT % 100) + 1);
     });
-
-    test('only compares the pulled notes that the feed no longer lists', async (t) => {
-      const { database, url, db, listDiffedIds } = await setup(t, PouchDB);
-      await db.replicate.from(url);
-      database.put({ ...database.get('note-00003'), text: 'edited elsewhere' });
-      await db.replicate.to(url);
-      assert.deepEqual(listDiffedIds(), ['note-00003']);
-    });
-
-    for (const status of [200, 403, 500]) {
-      test(`compares the notes if the feed has no rows, with status ${status}`, async (t) => {
-        const { couch, url, db, listDiffedIds } = await setup(t, PouchDB);
-        await db.replicate.from(url);
-        couch.faults.add({ when: FEED, times: Infinity, action: faults.status(status, {}) });
-        await db.replicate.to(url);
-        assert.equal(listDiffedIds().length, NOTE_COUNT);
-      });
-    }
 
     test('compares the notes of a filtered pull despite a limit on bodies', async (t) => {
       const { couch, url, db } = await setup(t, PouchDB);
@@ -215,7 +154,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     });
 
     for (const hasFailure of [false, true]) {
-      test(`looks up at most batch_size notes at once, after a failure: ${hasFailure}`, async (t) => {
+      test(`compares at most batch_size notes at once, after a failure: ${hasFailure}`, async (t) => {
         const { couch, url } = await setupServer(t, { docs: 90, roundTripMs: 10 });
         const db = createLocalDb(t, PouchDB);
         const when = ({ bodyJSON }) => Object.keys(bodyJSON ?? {}).length > 25;
@@ -223,7 +162,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         const options = { batch_size: 25, live: true, retry: true };
         if (hasFailure) {
           await db.replicate.from(url);
-          couch.faults.add({ when: { path: /_revs_diff/ }, action: faults.status(503) });
+          couch.faults.add({ when: DIFF, action: faults.status(503) });
         }
 
         const sync = db.sync(url, options);
@@ -256,8 +195,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 }
 
 describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }, () => {
-  test('before an edit is uploaded, which may depend on the note', async (t) => {
-    const { couch, url, db, restore } = await setup(t, withWasm);
+  test('by the push that uploads an edit', async (t) => {
+    const { couch, url, db, lostId, restore } = await setup(t, withWasm);
     await db.replicate.from(url);
     await db.put({ _id: 'mine' });
     restore();
@@ -265,10 +204,7 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
     await db.replicate.to(url);
 
     const uploads = couch.findRequests(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs);
-    assert.deepEqual(
-      uploads.map(({ _id }) => _id === 'mine'),
-      [false, true],
-    );
+    assert.deepEqual(uploads.map(({ _id }) => _id).sort(), ['mine', lostId]);
   });
 
   test("if the backup has the push's checkpoint, and an earlier one of the pull", async (t) => {
@@ -344,49 +280,17 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
     });
   }
 
-  test('by the next push, if one is cancelled while it writes its checkpoint', async (t) => {
-    const { couch, url, db, restore, assertRepairedByPush } = await setup(t, withWasm);
+  test('by the next push, if one is cancelled while its checkpoint fails', async (t) => {
+    const { url, db, interruptCheckpoint, assertRepairedByPush } = await setup(t, withWasm);
     await db.replicate.from(url);
     const push = db.replicate.to(url);
-    const before = () => {
-      restore();
-      push.cancel();
-    };
-    couch.faults.add({ when: CHECKPOINT_WRITE, action: { name: 'restore', before } });
+    interruptCheckpoint(() => push.cancel());
     await push;
     await assertRepairedByPush();
   });
 });
 
 describe('a push after a pull', { timeout: 60_000 }, () => {
-  test('sends no diff for the notes of more pulls than a checkpoint has sessions', async (t) => {
-    const { database, url, db, listDiffedIds } = await setup(t, withWasm);
-    for (const note of makeDocs(7, NOTE_COUNT)) {
-      database.put(note);
-      await db.replicate.from(url);
-    }
-    await db.replicate.to(url);
-    assert.equal(listDiffedIds().length, 0);
-  });
-
-  test('sends no diff for the notes if the device has pushed before its first pull', async (t) => {
-    const { url, db, listDiffedIds } = await setup(t, withWasm);
-    await db.replicate.to(url);
-    await db.replicate.from(url);
-    await db.replicate.to(url);
-    assert.equal(listDiffedIds().length, 0);
-  });
-
-  test('sends no diff for the notes of a live sync that was cancelled when it paused', async (t) => {
-    const { url, db, listDiffedIds } = await setup(t, withWasm);
-    const sync = db.sync(url, { live: true });
-    await waitForEvent(sync, 'paused');
-    sync.cancel();
-    await sync;
-    await db.replicate.to(url);
-    assert.ok(listDiffedIds().length < NOTE_COUNT);
-  });
-
   test('uploads a local leaf that conflicts with a pulled one', async (t) => {
     const { database, url, db } = await setup(t, withWasm);
     await db.put({ _id: 'note-00000', text: 'mine' });

@@ -1,5 +1,5 @@
-// Tests that documents are pending again after the server's database was deleted and recreated,
-// whichever replication comes next.
+// Tests a server whose database was deleted and recreated. A replication notices that if it has left a
+// checkpoint there. Whichever comes next, a regular sync then uploads everything again.
 
 import { test } from 'node:test';
 import { makeDocs, setupServer } from '../../support/fixtures.mjs';
@@ -38,6 +38,13 @@ const NEXT_REPLICATIONS = {
   'a push of other documents': (db, url) => db.replicate.to(url, { doc_ids: ['other'] }),
 };
 
+/** The replications that find a local checkpoint, but not its counterpart on the server. */
+const REVEALING = {
+  'two syncs': ['a pull', 'a pull with `since`'],
+  'a push': [],
+  'a pull': ['a pull', 'a pull with `since`'],
+};
+
 /** @param {import('../../../tools/servers/fake-couchdb/index.mjs').FakeCouchDB} couch */
 function deleteServerDatabase(couch) {
   couch.db('db').destroy();
@@ -47,7 +54,7 @@ function deleteServerDatabase(couch) {
 for (const [history, prepare] of Object.entries(HISTORIES)) {
   for (const [next, replicate] of Object.entries(NEXT_REPLICATIONS)) {
     for (const creator of ['it', 'another client']) {
-      test(`after ${history}, ${next} notices a database that ${creator} has recreated`, async (t) => {
+      test(`after ${history} and ${next}, a sync refills a database that ${creator} has recreated`, async (t) => {
         const { couch, database, url } = await setupServer(t);
         const db = createLocalDb(t, withWasm);
         await prepare(db, url, database);
@@ -57,10 +64,11 @@ for (const [history, prepare] of Object.entries(HISTORIES)) {
 
         await replicate(db, url);
 
-        await assertPending(db, url, IDS);
+        if (REVEALING[history].includes(next)) await assertPending(db, url, IDS);
         couch.db('db').bulkDocs([{ _id: 'later' }]);
         await db.sync(url);
         assertSameDatabase(takeServerSnapshot(couch.db('db')), await takeSnapshot(db));
+        await assertPending(db, url, []);
       });
     }
   }

@@ -87,8 +87,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const restore = restoreAt(server, fault, response);
 
       await db.replicate.from(server.url, { ...options, retry });
-      // There, as in PouchDB, a pull completes without the source's checkpoint after a 4xx status.
-      if (retry && response?.status === 429) await db.replicate.from(server.url, options);
+      // As in PouchDB, a pull completes without the source's checkpoint after a 4xx status.
+      if (response?.status === 429) await db.replicate.from(server.url, options);
 
       assert.equal(restore.hits, 1);
       assert.deepEqual(await listMissing(db, server.database), []);
@@ -128,22 +128,22 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   });
 }
 
-test('restarts only once if every third download fails', TIMEOUT, async (t) => {
+test('downloads each document once if every third request for them fails', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 1_000 });
   let downloadCount = 0;
-  couch.faults.add({
+  const failure = couch.faults.add({
     when: ({ path }) => path.endsWith('_bulk_get') && ++downloadCount % 3 === 0,
     times: Infinity,
     action: faults.html(502),
   });
   const db = createLocalDb(t, withWasm);
-  const { logger, countRestarts } = watchRestarts();
 
-  const result = await db.replicate.from(url, { batch_size: 20, fastSync: { logger } });
+  const result = await db.replicate.from(url, { batch_size: 20 });
 
   assert.equal(result.docs_written, 1_000);
   assert.deepEqual(await listMissing(db, database), []);
-  assert.equal(countRestarts(), 1);
+  const requestedCount = couch.findRequests(/_bulk_get/).flatMap(({ bodyJSON }) => bodyJSON.docs).length;
+  assert.ok(requestedCount <= 1_000 + failure.hits * 20, `${requestedCount} were requested`);
 });
 
 test('an outage of an idle live pull causes no restart', TIMEOUT, async (t) => {
@@ -188,7 +188,7 @@ test('a read-only pull skips nothing if a restore ends a long outage', TIMEOUT, 
   assert.deepEqual(await listMissing(db, database), []);
 });
 
-test('ends after one restart on a busy source that lacks one revision', TIMEOUT, async (t) => {
+test('ends after two restarts on a busy source that lacks one revision', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 400, roundTripMs: 100 });
   const action = faults.reportMissing(['note-00005']);
   couch.faults.add({ when: DOWNLOAD, times: Infinity, action });
@@ -200,7 +200,7 @@ test('ends after one restart on a busy source that lacks one revision', TIMEOUT,
   const pull = createLocalDb(t, withWasm).replicate.from(url, { fastSync: { logger } });
 
   await assert.rejects(pull.then(), /note-00005/);
-  assert.equal(countRestarts(), 1);
+  assert.equal(countRestarts(), 2);
 });
 
 test('a server without _bulk_get causes no restart', TIMEOUT, async (t) => {

@@ -1,5 +1,5 @@
 // Tests that a live sync uploads a note again which the server has lost right after its download. No
-// request fails, and no checkpoint goes back, so only a lookup of that note reveals the restore.
+// request fails, and no checkpoint goes back, so only the push's diff of that note reveals the restore.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';

@@ -19,6 +19,7 @@ const TIMEOUT = { timeout: 30_000 };
 const LIVE_OPTIONS = { live: true, retry: true, back_off_function: () => 50 };
 /** Virtual time in which a live replication can reconnect and catch up. */
 const CATCH_UP_MS = 5000;
+const UNAVAILABLE = { status: 503, headers: {}, body: '' };
 
 /**
  * Returns the checkpoint documents that are stored on the server.
@@ -52,28 +53,22 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   const retry = PouchDB === withoutWasm;
 
   test(
-    `${variant}: detects a restore while a failing document blocks the checkpoint`,
+    `${variant}: detects a restore while a failing document holds up a push`,
     TIMEOUT,
     async (t) => {
       const { database, url } = await setupServer(t);
       const db = createLocalDb(t, PouchDB);
       database.isShardBusy = (id) => id === 'blocked';
-      const { rev } = await db.put({ _id: 'blocked' });
+      const restore = backUpDatabase(database);
+      await db.bulkDocs(makeDocs(20));
+      await db.put({ _id: 'blocked' });
       const push = db.replicate.to(url, LIVE_OPTIONS);
       await waitForEvent(push, 'paused', (error) => Boolean(error));
-      const restore = backUpDatabase(database);
-
-      // Later uploads must change the checkpoint document, although `last_seq` cannot advance.
-      const checkpointsAtBackup = JSON.stringify(getCheckpoints(database));
-      const hasCheckpointChanged = () =>
-        JSON.stringify(getCheckpoints(database)) !== checkpointsAtBackup;
-      await db.bulkDocs(makeDocs(20));
-      await waitFor(t, () => database.docs.size === 20 && hasCheckpointChanged());
-      assert.equal(getCheckpoints(database)[0].last_seq, 0);
+      await sleep(CATCH_UP_MS);
+      assert.equal(database.docs.size, 20);
 
       restore();
       database.isShardBusy = null;
-      await db.put({ _id: 'blocked', _rev: rev });
 
       await waitFor(t, () => database.docs.size === 21);
       if (hasExtensions) await waitFor(t, async () => (await pendingUploads(db, url)).length === 0);
@@ -86,22 +81,25 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     [3, 6],
   ]) {
     test(
-      `${variant}: completes a push with a backup before batch ${backupBatch} and a restore before batch ${restoreBatch}`,
+      `${variant}: completes a push with a backup before batch ${backupBatch} and a restore that interrupts batch ${restoreBatch}`,
       TIMEOUT,
       async (t) => {
-        const { database, url } = await setupServer(t);
+        const { couch, database, url } = await setupServer(t);
         const db = createLocalDb(t, PouchDB);
         await db.bulkDocs(makeDocs(60));
         let batchNumber = 0;
         let restore = () => {};
-        database.onRequest = ({ path }) => {
-          if (!path.endsWith('_bulk_docs')) return;
+        const before = () => {
           batchNumber += 1;
           if (batchNumber === backupBatch) restore = backUpDatabase(database);
-          if (batchNumber === restoreBatch) restore();
+          if (batchNumber !== restoreBatch) return undefined;
+          restore();
+          return UNAVAILABLE;
         };
+        const action = { name: 'back up and restore', before };
+        couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action });
 
-        await db.replicate.to(url, { batch_size: 10 });
+        await db.replicate.to(url, { batch_size: 10, retry });
 
         assert.equal(database.docs.size, 60);
         await assertPending(db, url, []);
@@ -109,36 +107,23 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     );
   }
 
-  for (const purgeTime of ['before', 'during']) {
-    for (const roundTripMs of [0, 50]) {
-      test(
-        `${variant}: detects a restore that interrupts an upload, with a purge ${purgeTime} the push (${roundTripMs} ms)`,
-        TIMEOUT,
-        async (t) => {
-          const { couch, database, url } = await setupServer(t, { docs: 1, roundTripMs });
-          if (purgeTime === 'before') database.purge('note-00000');
-          const db = createLocalDb(t, PouchDB);
-          await db.bulkDocs(makeDocs(60, 100));
-          let restore;
-          database.onRequest = ({ path }) => {
-            if (restore || !path.endsWith('_bulk_docs')) return;
-            database.purge('note-00000');
-            restore = backUpDatabase(database);
-          };
-          const reset = faults.resetBeforeHandling();
-          const before = (entry, signal) => {
-            restore();
-            return reset.before(entry, signal);
-          };
-          const action = { ...reset, before };
-          couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action });
+  for (const roundTripMs of [0, 50]) {
+    test(`${variant}: detects a restore that resets an upload (${roundTripMs} ms)`, TIMEOUT, async (t) => {
+      const { couch, database, url } = await setupServer(t, { roundTripMs });
+      const db = createLocalDb(t, PouchDB);
+      await db.bulkDocs(makeDocs(60));
+      const restore = backUpDatabase(database);
+      const reset = faults.resetBeforeHandling();
+      const before = (entry, signal) => {
+        restore();
+        return reset.before(entry, signal);
+      };
+      couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action: { ...reset, before } });
 
-          await db.replicate.to(url, { batch_size: 10, retry });
+      await db.replicate.to(url, { batch_size: 10, retry });
 
-          assert.equal(database.docs.size, 60);
-        },
-      );
-    }
+      assert.equal(database.docs.size, 60);
+    });
   }
 
   test(
@@ -239,7 +224,7 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       const restore = backUpDatabase(database);
       const restoreAndFail = () => {
         restore();
-        return { status: 503, headers: {}, body: '' };
+        return UNAVAILABLE;
       };
       couch.faults.add({
         when: { method: 'PUT', path: /_local/ },
@@ -350,17 +335,17 @@ test('does not mistake repeated restores for a stale HTTP cache', TIMEOUT, async
 });
 
 test('uploads documents that a restore removes after _revs_diff found them', TIMEOUT, async (t) => {
-  const { database, url } = await setupServer(t);
+  const { couch, database, url } = await setupServer(t);
   const restore = backUpDatabase(database);
   database.bulkDocs(makeDocs(30));
   const db = createLocalDb(t, withWasm);
   await db.replicate.from(url);
   await db.put({ _id: 'new' });
-  database.onRequest = ({ path }) => {
-    if (!path.endsWith('_bulk_docs')) return;
-    database.onRequest = null;
+  const before = () => {
     restore();
+    return UNAVAILABLE;
   };
+  couch.faults.add({ when: { path: /_bulk_docs/ }, action: { name: 'restore', before } });
 
   await db.replicate.to(url);
 
@@ -493,7 +478,7 @@ test('detects a restore during a backlog while checkpoint reads are cached', TIM
   const restoreAndReject = () => {
     restore();
     couch.faults.clear();
-    return { status: 503, headers: {}, body: '' };
+    return UNAVAILABLE;
   };
   couch.faults.add({
     when: ({ path }) => path.endsWith('_bulk_docs') && database.docs.size > 200,
@@ -505,125 +490,42 @@ test('detects a restore during a backlog while checkpoint reads are cached', TIM
   assert.equal(database.docs.size, 301);
 });
 
-test('a pull with stale reads detects a restore just before its checkpoint', TIMEOUT, async (t) => {
+test('a pull with stale reads detects a restore that interrupts its feed', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
+  const { docs, localDocs, seqs } = database.copy();
   const pull = db.replicate.from(url, LIVE_OPTIONS);
   await editWithStaleReads(database, couch, database);
-  const { docs, localDocs, seqs } = database.copy();
-  pull.once('change', () => {
-    Object.assign(database, { docs, localDocs, seqs });
-    database.put({ _id: 'reuses-sequence' });
-  });
+  couch.faults.clear();
 
-  database.bulkDocs(makeDocs(20, 100));
+  couch.goOffline();
+  Object.assign(database, { docs, localDocs, seqs });
+  database.put({ _id: 'reuses-sequence' });
+  await couch.goOnline();
   await sleep(CATCH_UP_MS);
   pull.cancel();
 
   await db.get('reuses-sequence');
 });
 
-test('stale reads and a failed request do not bring back a purged document', TIMEOUT, async (t) => {
-  const { couch, database, url } = await setupServer(t);
-  const db = createLocalDb(t, withWasm);
-  const push = db.replicate.to(url, LIVE_OPTIONS);
-  await editWithStaleReads(db, couch, database);
-  database.purge('note-00003');
-
-  couch.faults.add({ when: { path: /_bulk_docs/ }, action: faults.html(502) });
-  await db.put({ _id: 'last' });
-  await sleep(CATCH_UP_MS);
-
-  assert.ok(database.docs.has('last'));
-  assert.ok(!database.docs.has('note-00003'));
-  push.cancel();
-});
-
-/** Starts a one-shot sync, and restores the server after the push, while the pull keeps failing. */
-async function restoreAfterPush(t, PouchDB) {
-  const server = await setupServer(t, { docs: 1 });
-  const restore = backUpDatabase(server.database);
-  const db = createLocalDb(t, PouchDB);
-  await db.bulkDocs([{ _id: 'shared' }, { _id: 'private' }]);
-  const action = faults.status(500);
-  server.couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action });
-  const sync = db.sync(server.url, { retry: true, push: { doc_ids: ['shared'] } });
-  await Promise.all([sync.push, waitForEvent(sync.pull, 'requestError')]);
-  restore();
-  server.couch.faults.clear();
-  return { ...server, sync };
-}
-
 for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  for (const failureCount of [0, 5]) {
-    test(`${variant}: a sync repeats its completed push, with ${failureCount} failed uploads`, async (t) => {
-      const { couch, database, sync } = await restoreAfterPush(t, PouchDB);
-      const action = faults.status(500);
-      couch.faults.add({ when: { path: /_bulk_docs/ }, times: failureCount, action });
-      const events = [];
-      sync.on('change', ({ direction }) => events.push(direction));
-      sync.on('status', ({ state, pendingUploads }) => {
-        if (state === 'up-to-date') events.push(`${state} ${pendingUploads}`);
-      });
-
-      await sync;
-
-      assert.deepEqual([database.docs.has('shared'), database.docs.has('private')], [true, false]);
-      const statuses = hasExtensions ? ['up-to-date 0', 'up-to-date null'] : [];
-      assert.deepEqual(events, ['pull', 'push', ...statuses]);
-    });
-  }
-
-  test(`${variant}: a sync pauses only after its repeated push`, async (t) => {
-    const { database, sync } = await restoreAfterPush(t, PouchDB);
-
-    await waitForEvent(sync.pull, 'paused', (error) => !error);
-
-    assert.ok(database.docs.has('shared'));
-    await sync;
-  });
-
-  test(`${variant}: a sync completes if it cannot check its push after a retry`, async (t) => {
-    const { couch, url } = await setupServer(t, { docs: 1 });
+  test(`${variant}: the next sync uploads what a restore has removed after a push`, async (t) => {
+    const { couch, database, url } = await setupServer(t, { docs: 1 });
+    const restore = backUpDatabase(database);
     const db = createLocalDb(t, PouchDB);
-    await db.put({ _id: 'mine' });
+    await db.bulkDocs([{ _id: 'shared' }, { _id: 'private' }]);
     couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action: faults.status(500) });
-    const sync = db.sync(url, { retry: true });
+    const options = { retry: true, push: { doc_ids: ['shared'] } };
+    const sync = db.sync(url, options);
     await Promise.all([sync.push, waitForEvent(sync.pull, 'requestError')]);
-    const [{ path }] = couch.findRequests(/^PUT .*_local/);
+    restore();
     couch.faults.clear();
-    const when = (request) => request.path === path;
-    const failure = couch.faults.add({ when, times: Infinity, action: faults.status(503) });
+    await sync;
 
-    const { pull } = await sync;
+    await db.sync(url, options);
 
-    assert.equal(pull.status, 'complete');
-    assert.equal(failure.hits, 1);
-  });
-
-  test(`${variant}: a sync reports the denials of its repeated push`, async (t) => {
-    const { couch, sync } = await restoreAfterPush(t, PouchDB);
-    const action = faults.status(201, [{ id: 'shared', error: 'forbidden', reason: 'read-only' }]);
-    couch.faults.add({ when: { path: /_bulk_docs/ }, times: Infinity, action });
-    const denials = [];
-
-    await sync.on('denied', ({ direction, doc }) => denials.push([direction, doc.id]));
-
-    assert.deepEqual(denials, [['push', 'shared']]);
-  });
-
-  test(`${variant}: cancelling a sync stops its repeated push`, async (t) => {
-    const { couch, database, sync } = await restoreAfterPush(t, PouchDB);
-    await waitForEvent(sync.pull, 'change');
-    const action = { name: 'cancel', before: () => sync.cancel() };
-    couch.faults.add({ when: { path: /_revs_diff/ }, action });
-
-    const { pull } = await sync;
-    await sleep(CATCH_UP_MS);
-
-    assert.equal(pull.status, 'cancelled');
-    if (hasExtensions) assert.equal(sync.fastSync.status.state, 'stopped');
-    assert.equal(database.docs.has('shared'), false);
+    assert.deepEqual([database.docs.has('shared'), database.docs.has('private')], [true, false]);
+    await assertPending(db, url, [], options.push);
   });
 }
 

@@ -116,7 +116,10 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     sync.cancel();
     await sync;
     assert.equal(sync.fastSync.status.state, 'stopped');
-    assert.deepEqual(listStateChanges(statuses).slice(0, 3), ['syncing', 'up-to-date', 'offline']);
+    // With the engine, the upload of the edits is repeated quietly at first.
+    const untilOffline = PouchDB === withWasm ? ['syncing', 'offline'] : ['offline'];
+    const expected = ['syncing', 'up-to-date', ...untilOffline];
+    assert.deepEqual(listStateChanges(statuses).slice(0, expected.length), expected);
   });
 
   test(`keeps \`done\` and \`lastSync\` across restarts (${variant})`, TEST_OPTIONS, async (t) => {

@@ -1,4 +1,4 @@
-// Tests that a document that failed stays queued for a retry, whatever happens before the next
+// Tests that no checkpoint passes a document that has failed, whatever happens before the next
 // attempt. Each of these scenarios has caused a lost document in the past.
 
 import assert from 'node:assert/strict';
@@ -54,7 +54,7 @@ function updateFailingDoc(database, fields) {
 }
 
 test(
-  'keeps a failed document queued if the server goes offline during its retry',
+  'pulls a failed document if the server goes offline during its retry',
   TIMEOUT,
   async (t) => {
     const { couch, database, url } = await setupServer(t, { docs: 20 });
@@ -113,13 +113,15 @@ test(
     const recoveryTime = performance.now() + 1000;
     injectResultError(couch, () => (performance.now() < recoveryTime ? NOT_FOUND : undefined));
 
+    const pulled = waitForEvent(replication, 'change', ({ docs }) => docs.some((doc) => doc.edit === 4));
+
     for (let edit = 1; edit <= 4; edit += 1) {
       const requestsBeforeEdit = couch.countRequests(/_bulk_get/);
       updateFailingDoc(database, { edit });
       await waitWhile(() => couch.countRequests(/_bulk_get/) === requestsBeforeEdit, 10);
     }
 
-    await waitForEvent(replication, 'change', ({ docs }) => docs.some((doc) => doc.edit === 4));
+    await pulled;
     replication.cancel();
     await replication;
   },
