@@ -166,6 +166,8 @@ class LeafComparison {
   ): Promise<Pick<ComparedBatch, 'present' | 'missing' | 'withheldIds'>> {
     const { deniedUpToSeq = 0 } = this.#params;
     const diff = await batch.diff();
+    // Nothing behind that document was compared, so it must not count as missing or denied.
+    throwIfSet(diff.failed[0]);
     const lacking = new RevisionSet(unconfirmedLeaves(changes, diff));
     const present = leavesOfAll(changes).filter((leaf) => !lacking.has(leaf));
     const withheld = await this.#findWithheld(changes, diff);
@@ -215,6 +217,7 @@ class LeafComparison {
   async #compareAgain(unconfirmed: Change[]): Promise<RevisionRef[]> {
     const { remoteState } = this.#params;
     const secondDiff = await this.#stages.diff(unconfirmed, this.#params.signal);
+    throwIfSet(secondDiff.failed[0]);
     const missing = unconfirmedLeaves(unconfirmed, secondDiff);
     if (!this.#tracker) return this.#withoutLocalAncestors(missing);
     await this.#tracker.recordPresent(unconfirmed, missing);

@@ -1,5 +1,5 @@
 // Decides which of the revisions that the server lacks are reported to the app. The others stay
-// recorded as missing, because a restore check would otherwise take them for lost.
+// recorded as missing, because a watermark would otherwise claim that the server has them.
 import pMap from 'p-map';
 import { MAX_CONCURRENT_TREE_READS } from '../../databases/local/current-leaves.js';
 import type { LocalDatabase } from '../../databases/local/local-database.js';

@@ -53,33 +53,29 @@ function updateFailingDoc(database, fields) {
   database.bulkDocs([{ _id: FAILING_ID, _rev: rev, ...fields }]);
 }
 
-test(
-  'pulls a failed document if the server goes offline during its retry',
-  TIMEOUT,
-  async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: 20 });
-    let isFailing = true;
-    injectResultError(couch, () => (isFailing ? SERVER_ERROR : undefined));
-    const db = createLocalDb(t, withWasm);
-    const replication = db.replicate.from(url, { retry: true, back_off_function: () => 100 });
-    await waitForEvent(replication, 'requestError');
+test('pulls a failed document if the server goes offline during its retry', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 20 });
+  let isFailing = true;
+  injectResultError(couch, () => (isFailing ? SERVER_ERROR : undefined));
+  const db = createLocalDb(t, withWasm);
+  const replication = db.replicate.from(url, { retry: true, back_off_function: () => 100 });
+  await waitForEvent(replication, 'requestError');
 
-    let wentOffline = false;
-    database.onRequest = (request) => {
-      if (wentOffline || !request.url.includes('_bulk_get')) return;
-      wentOffline = true;
-      couch.goOffline();
-      isFailing = false;
-      database.bulkDocs(makeDocs(1, 100));
-      setTimeout(() => couch.goOnline(), 300);
-    };
-    await replication;
+  let wentOffline = false;
+  database.onRequest = (request) => {
+    if (wentOffline || !request.url.includes('_bulk_get')) return;
+    wentOffline = true;
+    couch.goOffline();
+    isFailing = false;
+    database.bulkDocs(makeDocs(1, 100));
+    setTimeout(() => couch.goOnline(), 300);
+  };
+  await replication;
 
-    assert.ok(wentOffline);
-    await db.replicate.from(url);
-    assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
-  },
-);
+  assert.ok(wentOffline);
+  await db.replicate.from(url);
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+});
 
 test('does not treat a revision as missing because of server errors', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });
@@ -113,7 +109,9 @@ test(
     const recoveryTime = performance.now() + 1000;
     injectResultError(couch, () => (performance.now() < recoveryTime ? NOT_FOUND : undefined));
 
-    const pulled = waitForEvent(replication, 'change', ({ docs }) => docs.some((doc) => doc.edit === 4));
+    const pulled = waitForEvent(replication, 'change', ({ docs }) =>
+      docs.some((doc) => doc.edit === 4),
+    );
 
     for (let edit = 1; edit <= 4; edit += 1) {
       const requestsBeforeEdit = couch.countRequests(/_bulk_get/);

@@ -90,7 +90,10 @@ async function interruptPullSinceNow({ database, db, url, interrupt, listNotPull
 
   await interrupt(() => database.put({ _id: 'during-outage' }));
   await stopWhenCaughtUp(pull);
-  assert.equal((await db.allDocs({ keys: earlierIds })).rows.filter(({ value }) => value).length, 0);
+  assert.equal(
+    (await db.allDocs({ keys: earlierIds })).rows.filter(({ value }) => value).length,
+    0,
+  );
   return (await listNotPulled()).filter((id) => !earlierIds.includes(id));
 }
 
@@ -132,6 +135,8 @@ async function restoreDuringSlowWrites({ couch, database, db, url, ...scene }) {
   await pull;
   database.bulkDocs(makeDocs(10, 300));
   await db.replicate.from(url, options);
+  // The last such `info()` has to end before the server stops.
+  await sleep(CATCH_UP_MS);
   return scene.listNotPulled();
 }
 

@@ -142,7 +142,9 @@ test('downloads each document once if every third request for them fails', TIMEO
 
   assert.equal(result.docs_written, 1_000);
   assert.deepEqual(await listMissing(db, database), []);
-  const requestedCount = couch.findRequests(/_bulk_get/).flatMap(({ bodyJSON }) => bodyJSON.docs).length;
+  const requestedCount = couch
+    .findRequests(/_bulk_get/)
+    .flatMap(({ bodyJSON }) => bodyJSON.docs).length;
   assert.ok(requestedCount <= 1_000 + failure.hits * 20, `${requestedCount} were requested`);
 });
 

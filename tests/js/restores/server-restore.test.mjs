@@ -108,22 +108,26 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
   }
 
   for (const roundTripMs of [0, 50]) {
-    test(`${variant}: detects a restore that resets an upload (${roundTripMs} ms)`, TIMEOUT, async (t) => {
-      const { couch, database, url } = await setupServer(t, { roundTripMs });
-      const db = createLocalDb(t, PouchDB);
-      await db.bulkDocs(makeDocs(60));
-      const restore = backUpDatabase(database);
-      const reset = faults.resetBeforeHandling();
-      const before = (entry, signal) => {
-        restore();
-        return reset.before(entry, signal);
-      };
-      couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action: { ...reset, before } });
+    test(
+      `${variant}: detects a restore that resets an upload (${roundTripMs} ms)`,
+      TIMEOUT,
+      async (t) => {
+        const { couch, database, url } = await setupServer(t, { roundTripMs });
+        const db = createLocalDb(t, PouchDB);
+        await db.bulkDocs(makeDocs(60));
+        const restore = backUpDatabase(database);
+        const reset = faults.resetBeforeHandling();
+        const before = (entry, signal) => {
+          restore();
+          return reset.before(entry, signal);
+        };
+        couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action: { ...reset, before } });
 
-      await db.replicate.to(url, { batch_size: 10, retry });
+        await db.replicate.to(url, { batch_size: 10, retry });
 
-      assert.equal(database.docs.size, 60);
-    });
+        assert.equal(database.docs.size, 60);
+      },
+    );
   }
 
   test(

@@ -82,23 +82,27 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     await assertPending(db, url, []);
   });
 
-  test(`${variant}: a failure only repeats the purged uploads since the checkpoint`, TIMEOUT, async (t) => {
-    const { couch, database, url } = await setupServer(t);
-    couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action: faults.html(502) });
-    const deliveredIds = purgeEachUpload(couch, database);
-    const db = createLocalDb(t, PouchDB);
-    await db.put({ _id: 'earlier' });
-    await db.replicate.to(url);
-    await db.bulkDocs(makeDocs(60));
+  test(
+    `${variant}: a failure only repeats the purged uploads since the checkpoint`,
+    TIMEOUT,
+    async (t) => {
+      const { couch, database, url } = await setupServer(t);
+      couch.faults.add({ when: { path: /_bulk_docs/ }, after: 2, action: faults.html(502) });
+      const deliveredIds = purgeEachUpload(couch, database);
+      const db = createLocalDb(t, PouchDB);
+      await db.put({ _id: 'earlier' });
+      await db.replicate.to(url);
+      await db.bulkDocs(makeDocs(60));
 
-    await db.replicate.to(url, { batch_size: 20, retry });
+      await db.replicate.to(url, { batch_size: 20, retry });
 
-    const deliveriesById = Map.groupBy(deliveredIds, (id) => id);
-    assert.equal(deliveriesById.size, 61);
-    assert.equal(deliveriesById.get('earlier').length, 1);
-    assert.ok(deliveriesById.values().every(({ length }) => length <= 2));
-    await assertPending(db, url, []);
-  });
+      const deliveriesById = Map.groupBy(deliveredIds, (id) => id);
+      assert.equal(deliveriesById.size, 61);
+      assert.equal(deliveriesById.get('earlier').length, 1);
+      assert.ok(deliveriesById.values().every(({ length }) => length <= 2));
+      await assertPending(db, url, []);
+    },
+  );
 
   test(
     `${variant}: an upload to a cut-off node is pending until it rejoins`,
@@ -135,38 +139,42 @@ test('uploads once to a purging server that hides its database information', TIM
   assert.equal(deliveredIds.length, 300);
 });
 
-test('detects a restore after failed checkpoints have caused several restarts', TIMEOUT, async (t) => {
-  const { couch, database, db, url } = await setupSyncedDevice(t, withWasm);
-  database.purge('note-00000');
-  const push = db.replicate.to(url, LIVE);
-  await waitForEvent(push, 'paused');
+test(
+  'detects a restore after failed checkpoints have caused several restarts',
+  TIMEOUT,
+  async (t) => {
+    const { couch, database, db, url } = await setupSyncedDevice(t, withWasm);
+    database.purge('note-00000');
+    const push = db.replicate.to(url, LIVE);
+    await waitForEvent(push, 'paused');
 
-  // The checkpoint after each upload fails. A worker purges the jobs, and a restore loses the note.
-  const ids = ['job-1', 'job-2', 'job-3', 'note'];
-  let restore;
-  const before = async () => {
-    // After a slow upload, the checkpoint is read again.
-    await sleep(1000);
-    restore = backUpDatabase(database);
-  };
-  const after = (response, { bodyJSON }) => {
-    couch.faults.add({ when: { path: /_local/ }, action: faults.html(502) });
-    for (const { _id } of bodyJSON.docs) {
-      if (_id === 'note') restore();
-      else database.purge(_id);
-    }
-    if (ids.length > 0) void db.put({ _id: ids.shift() });
-    return response;
-  };
-  const action = { name: 'purge or restore', before, after };
-  couch.faults.add({ when: { path: /_bulk_docs/ }, times: ids.length, action });
-  await db.put({ _id: ids.shift() });
-  await sleep(60_000);
-  push.cancel();
-  await db.replicate.to(url);
+    // The checkpoint after each upload fails. A worker purges the jobs, and a restore loses the note.
+    const ids = ['job-1', 'job-2', 'job-3', 'note'];
+    let restore;
+    const before = async () => {
+      // After a slow upload, the checkpoint is read again.
+      await sleep(1000);
+      restore = backUpDatabase(database);
+    };
+    const after = (response, { bodyJSON }) => {
+      couch.faults.add({ when: { path: /_local/ }, action: faults.html(502) });
+      for (const { _id } of bodyJSON.docs) {
+        if (_id === 'note') restore();
+        else database.purge(_id);
+      }
+      if (ids.length > 0) void db.put({ _id: ids.shift() });
+      return response;
+    };
+    const action = { name: 'purge or restore', before, after };
+    couch.faults.add({ when: { path: /_bulk_docs/ }, times: ids.length, action });
+    await db.put({ _id: ids.shift() });
+    await sleep(60_000);
+    push.cancel();
+    await db.replicate.to(url);
 
-  assert.ok(database.docs.has('note'));
-});
+    assert.ok(database.docs.has('note'));
+  },
+);
 
 /**
  * How a node is cut off before or during the `verify()` of a logout.

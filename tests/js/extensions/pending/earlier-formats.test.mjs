@@ -36,7 +36,10 @@ test('records with `lastPulled` keep their uploads, denials and pulled revisions
   const serverId = await remote.id();
   const server = { id: serverId, isCouch: true, usesPassword: false };
   await db.put({ _id: '_local/fast-sync-servers', servers: { [url]: server } });
-  await db.put({ _id: `_local/fast-sync-uploads/${encodeURIComponent(url)}/${serverId}`, ...RECORDS });
+  await db.put({
+    _id: `_local/fast-sync-uploads/${encodeURIComponent(url)}/${serverId}`,
+    ...RECORDS,
+  });
 
   assert.deepEqual((await pendingUploads(db, url)).sort(), ['denied', 'unsent']);
 

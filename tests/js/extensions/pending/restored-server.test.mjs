@@ -249,4 +249,3 @@ for (const [outcome, write] of Object.entries({
     assert.deepEqual(await pendingUploads(db, url), []);
   });
 }
-
