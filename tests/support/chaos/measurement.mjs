@@ -79,10 +79,6 @@ export class Measurement {
   #session;
   /** @type {NodeJS.Timeout | undefined} */
   #callTimer;
-  /** Whether the push has caught up, and listens to the live feed. */
-  #isPushListening = false;
-  /** Whether the app has renamed the file with one call in that state. */
-  #isRenameDivided = false;
 
   /**
    * @param {import('./server.mjs').Server} server
@@ -138,7 +134,6 @@ export class Measurement {
     this.#counts.calls += 1;
     // The app has ended the previous call, which can no longer report its failures.
     this.#failingSince.clear();
-    this.#isPushListening = false;
     this.#session = await this.#device.replicate({ ...step, isMeasured: true });
     const { replication } = this.#session;
     const hasStatus = step.observesStatus && this.#device.app.plugin;
@@ -150,11 +145,6 @@ export class Measurement {
     const emitters =
       step.direction === 'sync' ? [replication.push, replication.pull] : [replication];
     for (const emitter of emitters) emitter.on('paused', (error) => onReport('paused', error));
-    if (step.mode === 'live' && step.direction !== 'pull') {
-      emitters[0].on('paused', (error) => {
-        this.#isPushListening = !error;
-      });
-    }
     if (hasStatus) replication.on('status', ({ error }) => onReport('status', error));
     replication.catch(() => {
       this.#counts.failedCalls += 1;
@@ -230,9 +220,6 @@ export class Measurement {
     const remote = new RemoteReplica(this.#server.database());
     for (const id of ids.filter(isWatched)) this.#recordState('server', id, remote.leafDocs(id));
     if (!ids.some((id) => RENAMED_IDS.includes(id))) return;
-    // A live feed emits the changes of one call separately, and PouchDB sends the first at once too.
-    // It only avoids that here if it is still busy with its backlog.
-    if (this.#isRenameDivided && this.#device.app.plugin) return;
     this.#recordMissingFile(
       'server',
       RENAMED_IDS.flatMap((id) => remote.leafDocs(id)),
@@ -246,8 +233,6 @@ export class Measurement {
   async #onWritten(docs, isReplicated) {
     const { local } = this.#device;
     const previousSeq = local.lastSeq;
-    const isRename = RENAMED_IDS.every((id) => docs.some(({ _id }) => _id === id));
-    this.#isRenameDivided ||= isRename && !isReplicated && this.#isPushListening;
     const { lastSeq } = await local.feed();
     for (const id of new Set(docs.map(({ _id }) => _id).filter(isWatched)))
       this.#recordState('device', id, await local.leafDocs(id));
