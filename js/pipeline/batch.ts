@@ -69,6 +69,8 @@ export class Batch {
   #fetchedIndex = -1;
   readonly #results: WriteResult[] = [];
   readonly #skippedIds = new Set<string>();
+  /** Those of them that have large files. The others only wait for a file. */
+  readonly #fileIds = new Set<string>();
   #firstSkippedGroup = Infinity;
   #diff: DiffResult | undefined;
   #isTransferred: boolean;
@@ -135,6 +137,16 @@ export class Batch {
     result = this.#skipDenials(result);
     this.#results.push(result);
     return result;
+  }
+
+  /** Keeps the second pass from passing a document that has failed. Call it before {@link finish}. */
+  stopAt(failedId: string): void {
+    const groups = this.#groups;
+    const mayPrecede = (id: string) =>
+      this.#fileIds.has(id)
+        ? groups.indexOf(id) < groups.indexOf(failedId)
+        : groups.groupOf(id) < groups.groupOf(failedId);
+    for (const id of this.#skippedIds) if (!mayPrecede(id)) this.#skippedIds.delete(id);
   }
 
   /** Call this after {@link transfer}, even if that has failed. It hands on what was skipped. */
@@ -227,6 +239,7 @@ export class Batch {
         context.stats.recordSkippedRevision(id, rev);
       } else {
         this.#skip(revision.id);
+        this.#fileIds.add(revision.id);
       }
     }
     const firstGroup = skipped?.hasFiles ? 0 : this.#firstSkippedGroup;

@@ -8,7 +8,8 @@ import { throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import { RestartRequiredError } from '../core/restarts.js';
 import { isPlainRemote } from '../databases/open.js';
-import type { Batch } from '../pipeline/batch.js';
+import { concernsAllRequests } from '../http/error-classes.js';
+import { type Batch, MissingRevisionError } from '../pipeline/batch.js';
 import { batchSizeOf } from '../pipeline/batch-limits.js';
 import type { TransferContext } from '../pipeline/context.js';
 import type { Advance } from '../pipeline/hooks.js';
@@ -19,6 +20,7 @@ import { isLive } from '../pouchdb-internals/members.js';
 import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Seq } from '../protocol/types.js';
 import { awaitLater, createChildController, onAbort, throwIfAborted } from '../util/async.js';
+import { getProperty } from '../util/guards.js';
 import type { Attempt } from './attempt.js';
 import { BatchRun } from './batch-run.js';
 import { type Checkpointer, WRITE_INTERVAL_MS } from './checkpoints/checkpointer.js';
@@ -206,7 +208,9 @@ export class Loop {
     } catch (error) {
       throwIfAborted(attempt.signal);
       this.#direction.isCareful = true;
-      await this.#advance(batch).catch(this.#context.log.ignoreFailureOf('Recording the progress'));
+      await this.#finishBefore(error, batch).catch(
+        this.#context.log.ignoreFailureOf('Finishing the earlier changes'),
+      );
       throw error;
     } finally {
       stopTimer();
@@ -217,6 +221,22 @@ export class Loop {
     if (!run.hasWritten) return;
     this.#direction.isCareful = false;
     this.#pipeline.speedUp();
+  }
+
+  /** Records how far a batch has got. The files before a bad document would otherwise never arrive. */
+  async #finishBefore(error: unknown, batch: Batch): Promise<void> {
+    const id = getProperty(error, 'id');
+    const isBadDocument =
+      typeof id === 'string' &&
+      batch.page.changes.some((change) => change.id === id) &&
+      !concernsAllRequests(error) &&
+      !(error instanceof MissingRevisionError);
+    if (isBadDocument) batch.stopAt(id);
+    await this.#advance(batch);
+    if (!isBadDocument || !this.#skipped.hasFiles) return;
+    const { failures, isPush } = this.#direction;
+    failures.report(isPush ? 'upload' : 'download', error);
+    await this.#startSecondPass();
   }
 
   async #checkpoint(batch: Batch): Promise<void> {
