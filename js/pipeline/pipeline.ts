@@ -281,9 +281,10 @@ export class Pipeline {
    */
   #shouldFinishFirst({ changes, pending }: ChangesPage): boolean {
     const { hints, isDiffOnly, list } = this.#options;
-    const { target } = this.#context;
+    const { target, options } = this.#context;
     if (isDiffOnly || list) return false;
-    if (target.isRemote) return changes.length === BUILTIN_BATCH_SIZE && !hints?.isTargetEmpty;
+    const fullCount = Math.min(options.batch_size ?? Infinity, BUILTIN_BATCH_SIZE);
+    if (target.isRemote) return changes.length === fullCount && !hints?.isTargetEmpty;
     const minBacklog = hasOpenIndex(target.pouch) ? 1 : MIN_LONG_BACKLOG_CHANGES;
     return this.#isListWaiting && (pending ?? 0) >= minBacklog;
   }

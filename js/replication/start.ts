@@ -272,7 +272,8 @@ export class Startup {
   ): Promise<{ replicationId: string; actualId: Promise<string> }> {
     // The responses of a known server show that the database exists, so that is not checked first.
     if (guess?.knownServer) {
-      this.#startSpeculatively(guess);
+      // Without a shared session, the guess would not be confirmed.
+      if (guess.hasRunBefore) this.#startSpeculatively(guess);
       return { replicationId: guess.knownServer.replicationId, actualId: this.#identify() };
     }
 
