@@ -124,9 +124,15 @@ export class App {
     return this.#config.fetch !== 'buffering';
   }
 
-  /** Whether the `filesLast` option has an effect. */
+  /** Whether `filesLast` can have an effect. The engine may be able to use a wrapped adapter. */
+  get mayDeferFiles() {
+    const { fastSync, replicator } = this.#config;
+    return Boolean(this.plugin && fastSync?.filesLast) && replicator !== 'withoutWasm';
+  }
+
+  /** Whether it must have one. */
   get defersFiles() {
-    return Boolean(this.plugin && this.#config.fastSync?.filesLast) && !this.usesPlainRoute;
+    return this.mayDeferFiles && !this.usesPlainRoute;
   }
 
   get isKilled() {

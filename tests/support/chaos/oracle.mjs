@@ -14,7 +14,8 @@ import { areLargeFiles, keyOf, RemoteReplica } from './replicas.mjs';
  * @typedef {object} Scope
  * @property {Direction[]} [directions]
  * @property {(id: string) => boolean} [covers]
- * @property {boolean} [defersFiles] Whether the `filesLast` option has an effect.
+ * @property {boolean} [defersFiles] Whether the `filesLast` option must have an effect.
+ * @property {boolean} [mayDeferFiles] Whether it can have one.
  * @property {number} [batchSize] The number of changes that PouchDB would write at once.
  */
 
@@ -253,14 +254,16 @@ export class Oracle {
   }
 
   /**
-   * Returns whether a document is deleted, or has a leaf without one of the target's attachments.
+   * Returns whether a document is deleted, only brings tombstones, or has a leaf without one of the
+   * target's attachments.
    *
    * @param {MissingLeaf} leaf
    */
   async mayRemove({ id, direction }) {
     const { source, target } = this.getReplicas(direction);
     const docs = await source.leafDocs(id);
-    if (docs[0]._deleted) return true;
+    const liveLeaves = docs.filter((doc) => !doc._deleted).map(({ _rev: rev }) => ({ id, rev }));
+    if ((await target.findMissing(liveLeaves)).length === 0) return true;
     const dropsAttachmentOf = ({ _attachments: stored = {} }) =>
       Object.entries(stored).some(([name, { digest }]) =>
         docs.some((doc) => doc._attachments?.[name]?.digest !== digest),

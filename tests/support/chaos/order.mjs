@@ -27,7 +27,7 @@ export class OrderChecker {
   #oracle;
   #direction;
   #covers;
-  #defersFiles;
+  #mayDeferFiles;
   #batchSize;
   /**
    * The rows of each document, with the current one last.
@@ -48,7 +48,7 @@ export class OrderChecker {
     this.#oracle = oracle;
     this.#direction = direction;
     this.#covers = scope.covers ?? (() => true);
-    this.#defersFiles = scope.defersFiles;
+    this.#mayDeferFiles = scope.mayDeferFiles;
     this.#batchSize = scope.batchSize ?? DEFAULT_BATCH_SIZE;
   }
 
@@ -97,7 +97,7 @@ export class OrderChecker {
     for (const leaf of await this.#findOwedBefore(reached, others)) {
       const mayBeInLastPart = this.#mayBeInUnfinishedBatch(leaf.id, reached, others);
       if (mayBeInLastPart && (await this.#oracle.mayRemove(leaf))) continue;
-      if (this.#defersFiles && (await this.#oracle.mayWaitForFiles(leaf))) continue;
+      if (this.#mayDeferFiles && (await this.#oracle.mayWaitForFiles(leaf))) continue;
       passed.push(leaf);
     }
     this.#oracle.reportLeaves('out-of-order', passed);

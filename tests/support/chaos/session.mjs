@@ -81,10 +81,11 @@ export class Session {
     this.#step = { options: {}, ...step };
     this.#log = log;
     const directions = step.direction === 'sync' ? ['push', 'pull'] : [step.direction];
-    const { canAbort, defersFiles } = app;
+    const { canAbort, defersFiles, mayDeferFiles } = app;
     const { since, batch_size: batchSize } = this.#step.options;
-    this.#scope = { directions, covers: createIdFilter(this.#step), defersFiles, batchSize };
-    this.#traffic = new TrafficChecker({ oracle, canAbort, defersFiles });
+    const covers = createIdFilter(this.#step);
+    this.#scope = { directions, covers, defersFiles, mayDeferFiles, batchSize };
+    this.#traffic = new TrafficChecker({ oracle, canAbort, mayDeferFiles });
     if (!app.plugin || since) return;
     for (const direction of directions) {
       // The app has asked for another order.

@@ -11,7 +11,7 @@ const REFUSED_REQUESTS_PER_ERROR = 10;
 export class TrafficChecker {
   #oracle;
   #canAbort;
-  #defersFiles;
+  #mayDeferFiles;
   /** @type {ObservedRequest[]} */
   #openUploads = [];
   #refusedCount = 0;
@@ -21,12 +21,12 @@ export class TrafficChecker {
    * @param {object} params
    * @param {Oracle} params.oracle
    * @param {boolean} params.canAbort If `false`, a request stays open after its timeout.
-   * @param {boolean} params.defersFiles Whether the `filesLast` option has an effect.
+   * @param {boolean} params.mayDeferFiles Whether the `filesLast` option can have an effect.
    */
-  constructor({ oracle, canAbort, defersFiles }) {
+  constructor({ oracle, canAbort, mayDeferFiles }) {
     this.#oracle = oracle;
     this.#canAbort = canAbort;
-    this.#defersFiles = defersFiles;
+    this.#mayDeferFiles = mayDeferFiles;
   }
 
   /** Records that the app was told of a failed attempt. */
@@ -38,7 +38,7 @@ export class TrafficChecker {
   checkRequest(request) {
     if (request.refusalStatus) this.#countRefusal();
     if (!request.isUpload) return;
-    const maxUploads = this.#defersFiles ? 2 : 1;
+    const maxUploads = this.#mayDeferFiles ? 2 : 1;
     this.#openUploads = this.#openUploads.filter((upload) => upload.isOpen());
     if (this.#canAbort && this.#openUploads.length >= maxUploads)
       this.#oracle.report({ kind: 'parallel-uploads', detail: 'the previous one is still open' });
