@@ -318,6 +318,7 @@ export class Loop {
       const { hasFiles } = skipped;
       if (hasFiles) hooks.notify({ type: 'transferring' });
       await this.#transferSkipped(skipped.take(), { hasFiles });
+      this.#options.guard.check();
       skipped.finishPass();
       const seq = skipped.isEmpty ? this.#position : stop;
       this.#events.setLastSeq(seq);
