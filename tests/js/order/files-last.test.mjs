@@ -623,3 +623,23 @@ test('the `first` documents do not wait for files', async (t) => {
   await replication;
   await assertSynced();
 });
+
+test('a file arrives if it precedes a bad document, but no removal or later file', async (t) => {
+  const { couch, source, target, start } = await setup(t, 'push', [{ _id: 'original' }]);
+  await start();
+  await source.put(FILES[0]);
+  await source.remove(await source.get('original'));
+  await source.put({ _id: 'copy' });
+  await source.put(FILES[1]);
+  const when = (entry) =>
+    entry.path.endsWith('_bulk_docs') && faults.requestContains('copy')(entry);
+  couch.faults.add({ when, times: Infinity, action: faults.status(413) });
+
+  await assert.rejects(start(), { id: 'copy' });
+
+  const { rows } = await target.allDocs();
+  assert.deepEqual(
+    rows.map(({ id }) => id),
+    ['file-a', 'original'],
+  );
+});
