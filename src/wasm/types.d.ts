@@ -24,8 +24,7 @@ export type RequestMethod =
   | 'single';
 
 /** The purpose of a read that the host needs. `Lookup` in src/request.rs documents them. */
-export type Lookup =
-  'preflight' | 'uploadBases' | 'attachmentEncodings' | 'attachmentData';
+export type Lookup = 'preflight' | 'uploadBases' | 'attachmentEncodings' | 'attachmentData';
 
 /** A request that the engine has planned. `Request` in src/request.rs documents it. */
 export interface RequestPlan {

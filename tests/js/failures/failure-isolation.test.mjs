@@ -97,11 +97,12 @@ test('does not treat a local read error as a missing document', TIMEOUT, async (
 test('pushes the documents before an unreadable local attachment', TIMEOUT, async (t) => {
   const { database, url } = await setupServer(t);
   const db = createLocalDb(t, withWasm);
-  await db.bulkDocs([
-    ...makeDocs(5),
-    { _id: 'broken', _attachments: { a: { content_type: 'text/plain', data: 'aGk=' } } },
-    ...makeDocs(5, 100),
-  ]);
+  await db.bulkDocs(makeDocs(5));
+  await db.put({
+    _id: 'broken',
+    _attachments: { a: { content_type: 'text/plain', data: 'aGk=' } },
+  });
+  await db.bulkDocs(makeDocs(5, 100));
   const originalGetAttachment = db._getAttachment;
   db._getAttachment = function (docId, ...args) {
     if (docId !== 'broken') return originalGetAttachment.call(this, docId, ...args);
@@ -126,7 +127,10 @@ test('stops at the first of many documents that cause a 400', TIMEOUT, async (t)
   // 21 of the 101 documents are invalid: the one with the photo, and twice ten notes in a row.
   rejectBatchesContaining(database, (id) => id === 'invalid' || /^note-001[13]/.test(id));
 
-  await assert.rejects(db.replicate.to(url, { batch_size: 50 }), { name: 'bad_request', id: 'invalid' });
+  await assert.rejects(db.replicate.to(url, { batch_size: 50 }), {
+    name: 'bad_request',
+    id: 'invalid',
+  });
 
   assert.equal(database.docs.size, 30);
   database.isShardBusy = null;
@@ -305,7 +309,8 @@ for (const truncations of [0, 1]) {
 
 test('recovers from an attachment that is truncated once', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });
-  database.bulkDocs([makePhotoDoc(), ...makeDocs(5, 100)]);
+  database.put(makePhotoDoc());
+  database.bulkDocs(makeDocs(5, 100));
   const fault = couch.faults.add({
     when: { path: /photo\/file/ },
     times: 1,
@@ -322,7 +327,8 @@ test('recovers from an attachment that is truncated once', TIMEOUT, async (t) =>
 
 test('isolates an attachment that is always truncated', TIMEOUT, async (t) => {
   const { couch, database, url } = await setupServer(t, { docs: 20 });
-  database.bulkDocs([makePhotoDoc(), ...makeDocs(5, 100)]);
+  database.put(makePhotoDoc());
+  database.bulkDocs(makeDocs(5, 100));
   couch.faults.add({
     when: { method: 'GET', path: /photo/ },
     times: Infinity,

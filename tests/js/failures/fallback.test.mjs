@@ -265,7 +265,8 @@ test('isolates a document whose upload always resets the connection', TIMEOUT, a
     action: faults.resetBeforeHandling(),
   });
   const db = createLocalDb(t, withWasm);
-  for (const docs of [makeDocs(20), [makePhotoDoc('a-photo')], makeDocs(5, 100)]) await db.bulkDocs(docs);
+  for (const docs of [makeDocs(20), [makePhotoDoc('a-photo')], makeDocs(5, 100)])
+    await db.bulkDocs(docs);
 
   await assert.rejects(db.replicate.to(url), { id: 'a-photo' });
 
@@ -286,7 +287,10 @@ test('isolates an attachment that the server cannot read', TIMEOUT, async (t) =>
   await assert.rejects(db.replicate.from(url), /corrupt at 1-.*badarg/);
 
   const { rows } = await db.allDocs();
-  assert.deepEqual(rows.map(({ id }) => id), ['before']);
+  assert.deepEqual(
+    rows.map(({ id }) => id),
+    ['before'],
+  );
 });
 
 test('isolates a document that makes every result of its batch fail', TIMEOUT, async (t) => {

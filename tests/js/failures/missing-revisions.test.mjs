@@ -182,7 +182,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     await sleep(HOUR_MS);
     assert.equal((await db.info()).doc_count, 7);
     const downloadCount = couch.countRequests(BULK_GET);
-    assert.ok(downloadCount <= 200, `${downloadCount} downloads in 60 attempts`);
+    // Before each backoff, three attempts ask one replica, and then all.
+    assert.ok(downloadCount <= 60 * 3 * 2, `${downloadCount} downloads`);
 
     fault.remove();
     await waitForEvent(pull, 'paused', (error) => !error);

@@ -351,7 +351,11 @@ for (const batchSize of [1, 100]) {
         if (!isPull) await db.bulkDocs(makeDocs(30));
         const countTargetDocs = async () =>
           isPull ? (await db.info()).doc_count : database.docs.size;
-        const fault = couch.faults.add({ when: transfersHangingDoc, times: Infinity, action: faults.hang() });
+        const fault = couch.faults.add({
+          when: transfersHangingDoc,
+          times: Infinity,
+          action: faults.hang(),
+        });
 
         const startedAt = performance.now();
         const replication = db.replicate[method](url, {

@@ -114,7 +114,7 @@ for (const status of [400, 403, 413]) {
       const { couch, database, url } = await setupServer(t);
       forbidInfo(couch);
       couch.faults.add({
-        when: faults.requestContains('note-00000'),
+        when: faults.requestContains('note-00030'),
         times: Infinity,
         action: faults.html(status),
       });
@@ -123,8 +123,8 @@ for (const status of [400, 403, 413]) {
 
       const push = db.replicate.to(new withWasm(url, { skip_setup: true }), { checkpoint });
 
-      await assert.rejects(push, { status, id: 'note-00000', message: /note-00000/ });
-      assert.equal(database.docs.size, 49);
+      await assert.rejects(push, { status, id: 'note-00030', message: /note-00030/ });
+      assert.equal(database.docs.size, 30);
     });
   }
 }
