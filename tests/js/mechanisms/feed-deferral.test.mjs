@@ -9,7 +9,7 @@ import '../../support/virtual-time.mjs';
 
 const TEST_OPTIONS = { timeout: 60_000 };
 
-test('the push sends no checkpoints or restore checks during the pull', TEST_OPTIONS, async (t) => {
+test('the push sends no checkpoints or diffs during the pull', TEST_OPTIONS, async (t) => {
   const { couch, sync, waitForPull } = await startSlowSync(t);
   const earlierCount = couch.log.length;
 

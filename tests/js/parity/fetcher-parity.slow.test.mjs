@@ -148,9 +148,6 @@ for (const { name, when, action, errorCode } of PERMANENT_FAULTS) {
     // The plain route passes on PouchDB's errors, which errors.slow.test.mjs compares.
     const { error: plannedError, ...planned } = wasmPull.reported;
     const { error: plainError, ...plain } = fallbackPull.reported;
-    // Only the planned route tries further documents then, and it reports the first failure before.
-    if (when === ANY_DOC_REQUEST && plannedError?.status !== 401)
-      assert.deepEqual(planned.events.splice(1, 1), ['paused with error']);
     assert.deepEqual(plain, planned);
     assert.ok(plainError);
     assert.equal(plannedError?.code, errorCode);

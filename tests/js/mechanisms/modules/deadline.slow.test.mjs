@@ -8,6 +8,7 @@ import { StreamedRequest } from '../../../../js/databases/couch/streamed-request
 import { Job, postOnce } from '../../../../js/databases/couch/job.js';
 import { createDeferred } from '../../../../js/util/async.js';
 import { streamText } from '../../../../js/http/body.js';
+import { RequestFailures } from '../../../../js/http/request-failures.js';
 import fastSync from '../../../../js/index.js';
 import { Log } from '../../../../js/core/log.js';
 import { StatsCollector } from '../../../../js/core/stats.js';
@@ -101,8 +102,8 @@ test('another replication waits for attachments, and reports no outage', async (
   const onOutage = t.mock.fn();
   const watching = new AbortController();
   const { liveness } = other;
-  const listeners = { onFailing: onOutage, onTrying() {}, onRecovered() {} };
-  liveness.clock.watch({ role: 'source', retries: false, ...listeners }, t.signal);
+  const failures = new RequestFailures({ retries: false, onLasting: onOutage, onRecovered() {} });
+  liveness.watch(failures, t.signal);
   const { body } = await startDownload(remote);
 
   void liveness.watchForSilence(watching.signal);

@@ -19,7 +19,7 @@ test('fails instead of restarting indefinitely', { timeout: 30_000 }, async (t) 
   let attemptCount = 0;
   remote.revsDiff = async () => {
     attemptCount += 1;
-    throw new RestartRequiredError('feedOutdated', 'simulated reason');
+    throw new RestartRequiredError('routeUnusable', 'simulated reason');
   };
 
   await assert.rejects(db.replicate.to(remote).then(), {
