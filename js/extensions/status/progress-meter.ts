@@ -49,6 +49,8 @@ export interface Estimate {
   largeFiles: { count: number; bytes: number };
   /** The pending changes that neither have such attachments nor wait for them. */
   otherChanges: number;
+  /** Those of them that are being compared, and may only be echoes. */
+  uncomparedChanges: number;
 }
 
 /** The counts that start again with each backlog. */
@@ -75,6 +77,8 @@ export class ProgressMeter {
   readonly #unwrittenIds = new Set<string>();
   /** Set from the start of an attempt until its first batch, which may repeat earlier changes. */
   #isNewAttempt = false;
+  /** The rows of the current batch until its diff. */
+  #uncomparedRows: DocLeaves[] = [];
 
   #backlog = createBacklog(0);
   /** The attachments that are not written yet, by document ID. */
@@ -124,6 +128,7 @@ export class ProgressMeter {
     }
     this.#isNewAttempt = false;
     this.#changesInBatch = rows.length;
+    this.#uncomparedRows = rows;
     this.#changesAfterBatch = changesAfterBatch;
     this.#unwrittenIds.clear();
     for (const { id } of rows) this.#unwrittenIds.add(id);
@@ -160,6 +165,7 @@ export class ProgressMeter {
 
   /** @param failed - The documents that could not be compared. */
   recordDiff(rows: DocLeaves[], missing: RevisionSet, failed: { id: string }[]): void {
+    if (rows === this.#uncomparedRows) this.#uncomparedRows = [];
     const failedIds = new Set(failed.map(({ id }) => id));
     for (const { id } of rows) {
       if (failedIds.has(id) || missing.hasDocument(id)) continue;
@@ -225,6 +231,7 @@ export class ProgressMeter {
       remainingSeconds: pendingChanges > 0 ? this.#estimateSeconds(totalBytes, maxDocBytes) : 0,
       largeFiles,
       otherChanges: Math.max(0, pendingChanges - largeDocs - this.#heldIds.size),
+      uncomparedChanges: this.#uncomparedRows.length,
     };
   }
 

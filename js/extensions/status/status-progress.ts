@@ -49,7 +49,8 @@ export function combineEstimates(
   const count = sum(({ largeFiles }) => largeFiles.count);
   const bytes = sum(({ largeFiles }) => largeFiles.bytes);
   const otherChanges = sum((estimate) => estimate.otherChanges);
-  const maxOtherChanges = previousFilesLeft ? MAX_PASSING_CHANGES : 0;
+  const passingChanges = MAX_PASSING_CHANGES + sum((estimate) => estimate.uncomparedChanges);
+  const maxOtherChanges = previousFilesLeft ? passingChanges : 0;
   const areOnlyFilesLeft = count > 0 && otherChanges <= maxOtherChanges;
   return {
     done: wasOverstated ? done : Math.max(previousDone, done),

@@ -221,7 +221,7 @@ test('does not take the notes that pass an upload for the speed of the link', as
 });
 
 test('keeps `filesLeft` during edits on both sides, but not during a backlog', async (t) => {
-  const docs = [...makeDocs(3), makeFileDoc('photo', 1e6)];
+  const docs = [...makeDocs(40), makeFileDoc('photo', 1e6)];
   const { couch, database, url } = await setupServer(t, { docs, roundTripMs: 20 });
   couch.faults.add({ when: { path: /\/photo/ }, times: Infinity, action: faults.hang() });
   const db = createLocalDb(t, withWasm);
