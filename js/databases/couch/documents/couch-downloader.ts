@@ -128,10 +128,12 @@ export class CouchDownloader implements Downloader {
    */
   async #waitForInfo(docCount: number): Promise<DatabaseInfo | undefined> {
     const { source } = this.#context;
-    if (!source.identity.hasCouchDBFeed) return source.infoCache.cached();
-    if (docCount <= BUILTIN_BATCH_SIZE) return source.infoCache.latest;
+    const { hasCouchDBFeed } = source.identity;
+    const isTargetEmpty = this.#options.isTargetEmpty?.();
+    if (docCount <= BUILTIN_BATCH_SIZE && (hasCouchDBFeed || !isTargetEmpty))
+      return source.infoCache.latest;
     // The CORS preflight fits into that wait.
-    if (this.#options.isTargetEmpty?.() && !source.infoCache.latest) source.prepareReads();
+    if (hasCouchDBFeed && isTargetEmpty && !source.infoCache.latest) source.prepareReads();
     return source.infoCache.cached();
   }
 
