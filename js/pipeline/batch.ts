@@ -67,7 +67,9 @@ export class Batch {
   #waitingDocs: Doc[] = [];
   /** The position of the last document that has been fetched. */
   #fetchedIndex = -1;
-  readonly #results: WriteResult[] = [];
+  /** Only IDs are kept, because the documents of a batch may not fit into memory. */
+  readonly #answeredIds = new Set<string>();
+  readonly #failedIds = new Set<string>();
   readonly #skippedIds = new Set<string>();
   /** Those of them that have large files. The others only wait for a file. */
   readonly #fileIds = new Set<string>();
@@ -135,7 +137,8 @@ export class Batch {
     };
     if (this.#diff?.isAssumed) result = await this.#ignoreErrorsOfPresentDocs(docs, result);
     result = this.#skipDenials(result);
-    this.#results.push(result);
+    for (const { _id } of result.docs) this.#answeredIds.add(_id);
+    for (const { id } of result.results.filter(isFailure)) this.#failedIds.add(id);
     return result;
   }
 
@@ -169,12 +172,10 @@ export class Batch {
   #findSettled(): (change: Change) => boolean {
     if (!this.#diff) return () => false;
     const { missing, failed } = this.#diff;
-    const rows = this.#results.flatMap(({ results }) => results);
-    const failedIds = new Set([...failed, ...rows.filter(isFailure)].map(({ id }) => id));
-    const doneIds = new Set(this.#results.flatMap(({ docs }) => docs).map(({ _id }) => _id));
+    const failedIds = new Set([...this.#failedIds, ...failed.map(({ id }) => id)]);
     return ({ id }) =>
       !failedIds.has(id) &&
-      (doneIds.has(id) || this.#skippedIds.has(id) || !missing.hasDocument(id));
+      (this.#answeredIds.has(id) || this.#skippedIds.has(id) || !missing.hasDocument(id));
   }
 
   // Order

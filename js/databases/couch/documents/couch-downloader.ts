@@ -123,8 +123,8 @@ export class CouchDownloader implements Downloader {
   }
 
   /**
-   * Returns the information with the size of the documents. If the feed was the login, that arrives a
-   * round trip after the first rows, so only a backlog waits for it.
+   * Returns the information with the size of the documents. If the feed was the login, or a push has
+   * requested it, that arrives a round trip after the first rows, so only a backlog waits for it.
    */
   async #waitForInfo(docCount: number): Promise<DatabaseInfo | undefined> {
     const { source } = this.#context;
