@@ -52,6 +52,7 @@ export class Liveness {
   #hasDatabaseResponded = false;
   /** Those of the running attempts that use the database. */
   readonly #watchers = new Set<RequestFailures>();
+  readonly #outageListeners = new Set<(error: unknown) => void>();
   /** Shared by requests that fail at the same time. */
   #runningProbe: Promise<Health> | undefined;
 
@@ -98,6 +99,13 @@ export class Liveness {
     onAbort(signal, () => this.#watchers.delete(failures));
   }
 
+  /** Passes on only the calls of {@link recordOutage}, until `end` settles. */
+  watchOutages(failures: RequestFailures, end: Promise<void>): void {
+    const listener = (error: unknown) => failures.recordOutage(error);
+    this.#outageListeners.add(listener);
+    void end.finally(() => this.#outageListeners.delete(listener));
+  }
+
   /** Whether the server itself has responded. A 5xx status may come from a proxy. */
   hasRespondedSince(time: number): boolean {
     return this.#lastDataAt > time;
@@ -134,6 +142,7 @@ export class Liveness {
   /** For the plain route, where it is unknown which direction has sent the request. */
   recordOutage(error: unknown): void {
     for (const failures of this.#watchers) failures.recordOutage(error);
+    for (const listener of this.#outageListeners) listener(error);
   }
 
   /**

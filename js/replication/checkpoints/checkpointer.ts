@@ -352,12 +352,14 @@ export class Checkpointer {
   }
 
   #writeFinalCheckpoint(): void {
-    const { replicationId, log } = this.#options;
+    const { source, target, replicationId, failures, log } = this.#options;
     if (!this.isWriting) return;
     // Apps expect an idle replication to end at once. Its delayed checkpoint covers no transfer.
     const isIdle = this.#hasCaughtUp && this.#scheduled?.dueAt !== FLUSHED;
     const ownWrite = this.flush().catch(log.ignoreFailureOf('Writing the final checkpoint'));
     if (!isIdle) this.#delayEndUntil(ownWrite);
+    // PouchDB's requests outlast the attempt, and one may still fail before the write.
+    for (const { liveness } of [source, target]) liveness?.watchOutages(failures, ownWrite);
     const allWrites = Promise.all([finalWrites.get(replicationId), ownWrite]).then(() => {
       if (finalWrites.get(replicationId) === allWrites) finalWrites.delete(replicationId);
     });

@@ -10,7 +10,7 @@ import { backUpDatabase } from '../../../support/backup.mjs';
 import { faults } from '../../../../tools/servers/fake-couchdb/index.mjs';
 import { waitForEvent, waitFor } from '../../../support/record-events.mjs';
 import { createLocalDb } from '../../../support/pouchdb.mjs';
-import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../../support/fixtures.mjs';
+import { setupServer } from '../../../support/fixtures.mjs';
 import '../../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
