@@ -172,9 +172,10 @@ export class Batch {
   #findSettled(): (change: Change) => boolean {
     if (!this.#diff) return () => false;
     const { missing, failed } = this.#diff;
-    const failedIds = new Set([...this.#failedIds, ...failed.map(({ id }) => id)]);
+    const uncomparedIds = new Set(failed.map(({ id }) => id));
     return ({ id }) =>
-      !failedIds.has(id) &&
+      !uncomparedIds.has(id) &&
+      !this.#failedIds.has(id) &&
       (this.#answeredIds.has(id) || this.#skippedIds.has(id) || !missing.hasDocument(id));
   }
 
