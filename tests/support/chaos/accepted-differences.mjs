@@ -67,7 +67,7 @@ export const ACCEPTED_DIFFERENCES = [
     getAllowance: ({ scenario }) => (holdsBeyondTimeout(scenario) ? Infinity : 0),
   },
   {
-    difference: 'Without `retry`, a call tries a failed request about three times before it fails',
+    difference: 'Without `retry`, a call repeats or divides a failed request before it fails',
     reason:
       "Most failures affect a single request, and the plugin's parallel requests may have caused one",
     respects: ['more-requests', 'more-failed-requests', 'uploads-more'],
