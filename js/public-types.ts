@@ -283,7 +283,7 @@ export interface Status {
    * Is set while the state is `syncing`, and only revisions with large attachments (256 KiB or
    * more) are left, and changes that wait for them. Otherwise `null`. Without the engine, and in a
    * push without `filesLast`, only the attachments of new documents are recognized. Once set, it
-   * stays so while up to 20 later changes are in transit.
+   * stays so while later changes are compared, and while up to 20 of them are in transit.
    */
   filesLeft: FilesLeft | null;
   /**
