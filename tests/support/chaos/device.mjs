@@ -459,7 +459,7 @@ export class Device {
     try {
       await oracle.checkVerify(
         () => withTimeout(plugin.verify(db, opened, { repair, push: {}, pull: {} })),
-        conditions,
+        { ...conditions, usesPlainRoute },
       );
     } catch (error) {
       this.#context.log(`${this.#user} verify ${database}: ${error.message}`);

@@ -614,10 +614,10 @@ export class Oracle {
    * Checks that `verify()` lists the missing documents and, with `repair`, transfers them.
    *
    * @param {() => Promise<{ missingOnLocal: string[], missingOnRemote: string[], differentAttachments?: string[] }>} verify
-   * @param {{ isIdle: boolean, repair?: boolean }} conditions `isIdle` means that no other
-   *   replication is running and no fault is active, so the result must be exact.
+   * @param {{ isIdle: boolean, repair?: boolean, usesPlainRoute: boolean }} conditions `isIdle` means
+   *   that no other replication is running and no fault is active, so the result must be exact.
    */
-  async checkVerify(verify, { isIdle, repair }) {
+  async checkVerify(verify, { isIdle, repair, usesPlainRoute }) {
     const startedAt = Date.now();
     const missingBefore = await this.findMissing();
     const result = await verify();
@@ -635,8 +635,10 @@ export class Oracle {
       );
       for (const { id } of expected) listedIds.delete(id);
       // The device has the only attachments of a document that the server cannot read.
+      // To PouchDB's own requests, it looks the same if the gateway decodes their paths.
+      const mayMissFiles = usesPlainRoute && this.#server.rewritesUrls;
       for (const id of result.differentAttachments ?? [])
-        if (this.#server.isCorrupt(this.#databaseName, id)) listedIds.delete(id);
+        if (mayMissFiles || this.#server.isCorrupt(this.#databaseName, id)) listedIds.delete(id);
       if (isIdle && listedIds.size > 0)
         this.report({
           kind: 'verify-lists-present',
