@@ -74,6 +74,7 @@ export class Oracle {
    * that would reveal a restore.
    */
   #canDetectRestore = true;
+  #pushCompletedAt = -Infinity;
 
   /**
    * @param {object} params
@@ -371,6 +372,10 @@ export class Oracle {
     return [401, 403].includes(status) && this.#server.hasRefusedSince(status, startedAt);
   }
 
+  recordPushComplete() {
+    this.#pushCompletedAt = Date.now();
+  }
+
   /** @param {string} id The document ID in a `denied` event. */
   recordDenied(id) {
     this.#deniedIds.add(id);
@@ -526,8 +531,11 @@ export class Oracle {
     const missing = await this.#filterNotArrived(missingAtStart);
     // No replicator can know that its uploads were lost while its last response was in transit.
     const lastRequestAt = Math.max(startedAt, this.#server.lastRequestAt(this.#user));
+    // The push of a one-shot sync may end long before its pull.
+    const pushEndedAt = this.#pushCompletedAt > startedAt ? this.#pushCompletedAt : Infinity;
+    const lastCheckAt = Math.min(lastRequestAt, pushEndedAt);
     const wasLostAfterwards = (/** @type {MissingLeaf} */ leaf) =>
-      leaf.direction === 'push' && this.#wasLostInUndetectedRestore(leaf, lastRequestAt + 1);
+      leaf.direction === 'push' && this.#wasLostInUndetectedRestore(leaf, lastCheckAt + 1);
     // Another device may have uploaded the leaf again after the pull had reached the end of the feed.
     const wasRemovedMeanwhile = (/** @type {MissingLeaf} */ leaf) =>
       leaf.direction === 'pull' && (this.#removedAt.get(keyOf(leaf)) ?? -1) >= startedAt;

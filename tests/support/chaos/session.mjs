@@ -166,7 +166,10 @@ export class Session {
   #observeDirection(direction, emitter) {
     emitter.on('denied', (error) => this.#oracle.recordDenied(error.id));
     emitter.on('paused', (error) => this.#logEvent(`${direction} paused`, error));
-    emitter.on('complete', () => this.#completedDirections.add(direction));
+    emitter.on('complete', () => {
+      this.#completedDirections.add(direction);
+      if (direction === 'push' && !this.#isCancelled) this.#oracle.recordPushComplete();
+    });
     emitter.on('requestError', () => {
       this.#failedAttemptCount += 1;
       this.#traffic.recordError();
