@@ -97,7 +97,7 @@ export function toErrorResult(
     error: name || 'error',
     name,
     status,
-    reason: message,
+    reason: isErrorPage ? message : (fields.reason ?? message),
     message,
     code,
   };

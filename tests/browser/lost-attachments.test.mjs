@@ -147,14 +147,16 @@ inEachBrowser((browser) => {
     );
   }
 
-  test(`${browser.name}: a push reports a lost attachment, and uploads the other documents`, async (t) => {
+  test(`${browser.name}: a push reports a lost attachment, after the documents before it`, async (t) => {
     const device = await setup(t, browser, 'withWasm', { adapter: 'indexeddb' });
+    await device.store(makeReplicatedDoc('earlier', ROOT));
     await device.losePhoto();
-    await device.store(makeReplicatedDoc('other', ROOT));
+    await device.store(makeReplicatedDoc('later', ROOT));
 
     assert.equal(await device.replicate('to'), 'fast_sync_attachment');
 
-    assert.equal(device.database.get('other')._rev, ROOT[0]);
+    assert.equal(device.database.get('earlier')._rev, ROOT[0]);
+    assert.equal(device.database.docs.has('later'), false);
   });
 
   test(`${browser.name}: a push uploads the attachment of a leaf that has never won`, async (t) => {
