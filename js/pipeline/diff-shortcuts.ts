@@ -1,6 +1,6 @@
 // Skips a diff in two cases: the target was empty or nearly so a moment ago, or the local feed ends
 // with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
-import { BUILTIN_BATCH_SIZE } from '../core/options.js';
+import { builtinReadSize } from '../core/options.js';
 import { totalStubBytes } from '../databases/common/attachments.js';
 import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
 import type { RevisionSet } from '../protocol/revision-set.js';
@@ -64,7 +64,7 @@ export class DiffShortcuts {
   /** Returns the changes that were pulled from the target, if there are enough to delay an edit. */
   findEchoes(changes: Change[]): Change[] {
     const { pulls, isRetry } = this.#hints;
-    const fullCount = Math.min(this.#context.options.batch_size ?? Infinity, BUILTIN_BATCH_SIZE);
+    const fullCount = builtinReadSize(this.#context.options.batch_size);
     if (!pulls || isRetry || changes.length < fullCount) return [];
     const echoes = changes.filter(({ leaves }) => leaves.every((leaf) => pulls.has(leaf)));
     return echoes.length >= fullCount / 2 ? echoes : [];

@@ -55,8 +55,6 @@ export interface StartWait {
 }
 
 export interface Start {
-  /** The ID of the checkpoint documents. */
-  replicationId: string;
   /** The sequence that both checkpoints have reached, or 0. */
   checkpointSeq: Seq;
   checkpoints: CheckpointControl;

@@ -283,7 +283,7 @@ export class Pipeline {
     const { hints, isDiffOnly, list } = this.#options;
     const { target, options } = this.#context;
     if (isDiffOnly || list) return false;
-    const fullCount = Math.min(options.batch_size ?? Infinity, BUILTIN_BATCH_SIZE);
+    const fullCount = builtinReadSize(options.batch_size);
     if (target.isRemote) return changes.length === fullCount && !hints?.isTargetEmpty;
     const minBacklog = hasOpenIndex(target.pouch) ? 1 : MIN_LONG_BACKLOG_CHANGES;
     return this.#isListWaiting && (pending ?? 0) >= minBacklog;

@@ -36,7 +36,7 @@ export class SkippedChanges {
 
   /** Adds large files, or what has to follow them. */
   addFiles(changes: Change[]): void {
-    this.#hasFiles ||= changes.length > 0;
+    this.#hasFiles = true;
     this.addEchoes(changes);
   }
 

@@ -12,7 +12,7 @@ import {
 import { type RestartReason, RestartRequiredError } from '../core/restarts.js';
 import { isLocal, isPlainRemote } from '../databases/open.js';
 import { backoffOf, MIN_WORK_DELAY_MS } from '../http/backoff.js';
-import { hasErrorClass, isTimeout, mayBeOutage } from '../http/error-classes.js';
+import { isNetworkError, isTimeout, mayBeOutage } from '../http/error-classes.js';
 import { RequestFailures } from '../http/request-failures.js';
 import { MAX_RETRY_DELAY_MS, retryAfterOf } from '../http/retry-after.js';
 import { MissingRevisionError } from '../pipeline/batch.js';
@@ -267,7 +267,7 @@ export class Replicator {
     if (error instanceof MissingRevisionError) return true;
     // Among many requests on a lossy link, one may be dropped several times in a row.
     const { failures } = this.#direction;
-    const wasDropped = failures.isFailing && hasErrorClass(failures.outageError, 'network');
+    const wasDropped = failures.isFailing && isNetworkError(failures.outageError);
     return wasDropped && mayBeOutage(error) && Boolean(this.#loop?.hasProgressed);
   }
 

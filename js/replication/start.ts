@@ -132,7 +132,7 @@ export class Startup {
 
     throwIfAborted(signal);
     const { since, sharesSession } = startingPoint;
-    const start = { replicationId, checkpointSeq: since, checkpoints: checkpointer };
+    const start = { checkpointSeq: since, checkpoints: checkpointer };
     await hooks.run((each) => each.afterStart?.(start));
     throwIfAborted(signal);
     this.#confirmedSince.resolve(since);

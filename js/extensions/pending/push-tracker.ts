@@ -145,7 +145,7 @@ export class PushTracker {
    * @param seq - `undefined` while another tab may still write at earlier sequences.
    * @param changes - The part of the batch that is finished.
    */
-  async advance(batch: Change[], seq: Seq | undefined, changes = batch): Promise<void> {
+  async advance(batch: Change[], seq: Seq | undefined, changes: Change[]): Promise<void> {
     const unconfirmed = this.#unconfirmedByBatch.get(batch) ?? new RevisionSet();
     // While the watermark cannot advance, every push reads the same rows. Store their hashes once.
     const records = seq === undefined ? this.#earlierRecords : undefined;

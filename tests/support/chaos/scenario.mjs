@@ -10,7 +10,7 @@ import { Wrapper } from './wrappers.mjs';
 /** One name is a prefix of the other, to catch state that is looked up by URL prefix. */
 export const DATABASE_NAMES = ['notes', 'notes-1'];
 
-/** Just large enough for `filesLast` to defer it. */
+/** Just large enough for `filesLast` to skip it. */
 export const PHOTO_BYTES = 270_000;
 
 /** With `hasQuota`, a deployment allows only one document whose ID starts with this. */

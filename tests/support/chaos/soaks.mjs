@@ -617,7 +617,7 @@ function deletionAfterFile(deviceIndex) {
   );
 }
 
-/** Steps during which some revisions wait, because they fail or are deferred. */
+/** Steps during which some revisions wait, because they fail or are skipped. */
 const delayedRevisions = fc.record({
   position: fc.integer({ min: 0, max: 100 }),
   steps: device.chain((index) =>

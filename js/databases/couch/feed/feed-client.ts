@@ -33,7 +33,7 @@ import { getProperty } from '../../../util/guards.js';
 import type { Interruption } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import { type ChangeBuffer, type CouchReaderOptions, feedContextOf } from './change-buffer.js';
-import type { FailedTry, PageSizer, RequestKind } from './page-sizer.js';
+import type { FailedTry, PageSizer, FeedRequestKind } from './page-sizer.js';
 
 /**
  * Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`.
@@ -109,7 +109,7 @@ export class FeedClient {
    * @returns `undefined` if a truncated response has added rows, or if requests have fallen back.
    * @throws The error of the last try.
    */
-  withRepeats<T>(kind: RequestKind, request: () => Promise<T>): Promise<T | undefined> {
+  withRepeats<T>(kind: FeedRequestKind, request: () => Promise<T>): Promise<T | undefined> {
     const { source, buffer, login, failures, signal } = this.#options;
     if (login && !login.isAccepted) return request();
     let tries = 0;
@@ -181,7 +181,7 @@ export class FeedClient {
     return interruption;
   }
 
-  async #adapt(kind: RequestKind, failedTry: FailedTry): Promise<boolean> {
+  async #adapt(kind: FeedRequestKind, failedTry: FailedTry): Promise<boolean> {
     const { source, sizer, log } = this.#options;
     const { error } = failedTry;
     // PouchDB has no timeout, so it would have waited for a server that is only slow.

@@ -39,7 +39,7 @@ const TRIES_BEFORE_HALVING = 2;
 const THROTTLED_TRIES_BEFORE_FALLBACK = 5;
 
 /** Pages are read until a feed has caught up, and polls after that. */
-export type RequestKind = 'page' | 'poll';
+export type FeedRequestKind = 'page' | 'poll';
 
 export interface FailedTry {
   error: unknown;
@@ -83,7 +83,7 @@ export class PageSizer {
   }
 
   /** A poll has no parameter that PouchDB's live feed lacks. A page has, until it falls back. */
-  isBuiltin(kind: RequestKind): boolean {
+  isBuiltin(kind: FeedRequestKind): boolean {
     return (kind === 'poll' || this.#hasFallenBack) && this.rows <= this.#builtinRows;
   }
 
@@ -147,13 +147,13 @@ export class PageSizer {
   }
 
   /** Call this for each failed try. Returns true if the next one falls back to PouchDB's request. */
-  shrink(kind: RequestKind, failedTry: FailedTry): boolean {
+  shrink(kind: FeedRequestKind, failedTry: FailedTry): boolean {
     const fallsBack = this.#shrink(kind, failedTry);
     if (mayBeOutage(failedTry.error)) this.#maxGrownRows = Math.max(this.#rows, this.#builtinRows);
     return fallsBack;
   }
 
-  #shrink(kind: RequestKind, { error, tries, isLast }: FailedTry): boolean {
+  #shrink(kind: FeedRequestKind, { error, tries, isLast }: FailedTry): boolean {
     const wasBuiltin = this.isBuiltin(kind);
     const isWaitedOut = wasBuiltin || (!isLast && tries < THROTTLED_TRIES_BEFORE_FALLBACK);
     if (isThrottled(error) && isWaitedOut) return false;
