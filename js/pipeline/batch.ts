@@ -73,6 +73,8 @@ export class Batch {
   readonly #skippedIds = new Set<string>();
   /** Those of them that have large files. The others only wait for a file. */
   readonly #fileIds = new Set<string>();
+  /** Those of them that were denied, possibly for lack of another one. */
+  readonly #deniedIds = new Set<string>();
   #firstSkippedGroup = Infinity;
   #diff: DiffResult | undefined;
   #isTransferred: boolean;
@@ -130,13 +132,15 @@ export class Batch {
 
   /** Writes documents that {@link transfer} has passed on. A failure is part of the result. */
   async write(docs: Doc[], options: TransferWriteOptions = {}): Promise<WriteResult> {
+    // The second pass may catch up while this write is on its way.
+    const hasPassed = this.#params.skipped?.isEmpty === false || this.hasSkipped;
     const written = await this.#params.transfer.write(docs, this.#groups, options);
     let result: WriteResult = {
       ...written,
       fatalError: written.fatalError ?? written.results.find(isFailure),
     };
     if (this.#diff?.isAssumed) result = await this.#ignoreErrorsOfPresentDocs(docs, result);
-    result = this.#skipDenials(result);
+    if (this.#params.skipped) result = this.#skipDenials(result, { hasPassed });
     for (const { _id } of result.docs) this.#answeredIds.add(_id);
     for (const { id } of result.results.filter(isFailure)) this.#failedIds.add(id);
     return result;
@@ -159,7 +163,7 @@ export class Batch {
     onFinish();
     skipped?.removeSuperseded(page.changes);
     skipped?.addEchoes(echoes);
-    if (skippedIds.size > 0) skipped?.addFiles(page.changes.filter(({ id }) => skippedIds.has(id)));
+    if (skippedIds.size > 0) skipped?.addFiles(this.#listSkipped());
     if (this.#isTransferred) return { changes: page.changes, skippedIds, seq: page.lastSeq };
 
     const isSettled = this.#findSettled();
@@ -262,16 +266,25 @@ export class Batch {
   }
 
   /** A document may be denied only because it has arrived before another. The second pass shows that. */
-  #skipDenials(result: WriteResult): WriteResult {
-    const { skipped } = this.#params;
-    if (!skipped) return result;
-    const hasPassed = !skipped.isEmpty || this.hasSkipped;
+  #skipDenials(result: WriteResult, { hasPassed }: { hasPassed: boolean }): WriteResult {
     const isEarly = (id: string) =>
       Number.isFinite(this.#groups.indexOf(id)) && (hasPassed || this.#groups.mayLackParent(id));
     const denials = result.results.filter(mayDependOnOrder);
     const ids = new Set(denials.map(({ id }) => id).filter(isEarly));
-    for (const id of ids) this.#skip(id);
+    for (const id of ids) {
+      this.#skip(id);
+      this.#deniedIds.add(id);
+    }
     return withoutDocuments(result, ids);
+  }
+
+  /** Within a group, the denied documents come last, so that they follow what they may need. */
+  #listSkipped(): Change[] {
+    const groupOf = ({ id }: Change) => this.#groups.groupOf(id);
+    const rankOf = ({ id }: Change) => Number(this.#deniedIds.has(id));
+    return this.page.changes
+      .filter(({ id }) => this.#skippedIds.has(id))
+      .sort((a, b) => groupOf(a) - groupOf(b) || rankOf(a) - rankOf(b));
   }
 
   #skip(id: string): void {

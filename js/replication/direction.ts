@@ -16,6 +16,7 @@ import type { Seq } from '../protocol/types.js';
 import { ActiveTask } from './active-task.js';
 import type { Attempt } from './attempt.js';
 import { BuiltinLimits } from './builtin-limits.js';
+import { OutageProbe } from './checkpoints/outage-probe.js';
 import { OwnCheckpoint } from './checkpoints/own-checkpoint.js';
 import { RestoreDetector } from './checkpoints/restore-detector.js';
 import type { Replication } from './emitters.js';
@@ -69,6 +70,7 @@ export class Direction {
   readonly pulled: PulledRevisions | undefined;
   readonly failures: RequestFailures;
   readonly restoreDetector = new RestoreDetector();
+  readonly outageProbe = new OutageProbe();
   readonly feedDeferral: FeedDeferral | undefined;
   readonly pushPosition: PushPosition | undefined;
   readonly group: Group;
@@ -76,8 +78,6 @@ export class Direction {
   readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
   readonly builtinLimits: BuiltinLimits;
-  /** A batch or several attempts have failed, and nothing was written since. See `PipelineOptions.isCareful`. */
-  isCareful = false;
   /** See `FeedControls.sizerKey`. After a backoff, the size of the pages starts anew. */
   sizerKey = {};
   readonly #options: DirectionOptions;
@@ -86,6 +86,7 @@ export class Direction {
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
+  #isCareful = false;
 
   constructor(parts: DirectionOptions, failures: RequestFailures) {
     const { source, options } = parts.context;
@@ -114,6 +115,18 @@ export class Direction {
   /** They are replaced if a database changes its route. */
   get stages(): Stages {
     return this.#stages;
+  }
+
+  /**
+   * Is set when a batch or several attempts have failed, until something is written. See
+   * `PipelineOptions.isCareful`.
+   */
+  get isCareful(): boolean {
+    return this.#isCareful || this.outageProbe.isBlocked;
+  }
+
+  set isCareful(isCareful: boolean) {
+    this.#isCareful = isCareful;
   }
 
   get isPush(): boolean {

@@ -21,7 +21,7 @@ import { seqNumber } from '../protocol/sequences.js';
 import type { Change, Seq } from '../protocol/types.js';
 import { awaitLater, createChildController, onAbort, throwIfAborted } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
-import type { Attempt } from './attempt.js';
+import type { Attempt, Step } from './attempt.js';
 import { BatchRun } from './batch-run.js';
 import { type Checkpointer, WRITE_INTERVAL_MS } from './checkpoints/checkpointer.js';
 import type { OutageGuard } from './checkpoints/outage-guard.js';
@@ -58,12 +58,12 @@ export class Loop {
   readonly #skipped: SkippedChanges;
   readonly #checkpointer: Checkpointer;
   readonly #isLive: boolean;
+  readonly #earlierDocsWritten: number;
   /** Every change up to here is written, denied or skipped. */
   #position: Seq;
   /** The changes after the latest page, if the source reports them. */
   #pendingChanges: number | null = null;
   #hasReachedEnd = false;
-  #hasWritten = false;
   /** Whether the first pass waits for changes. */
   #isWaiting = false;
   /** Whether `paused` is the latest event. */
@@ -83,6 +83,7 @@ export class Loop {
     this.#checkpointer = options.checkpointer;
     this.#position = options.checkpointSeq;
     this.#isLive = isLive(options.direction.context.options);
+    this.#earlierDocsWritten = this.#context.stats.docsWritten;
     options.events.setLastSeq(options.checkpointSeq);
   }
 
@@ -117,9 +118,10 @@ export class Loop {
     return this.#hasPaused;
   }
 
-  /** Whether the attempt has written documents, or has advanced the checkpoint. */
+  /** Whether the target has accepted documents, or the checkpoint has advanced. A denial may recur. */
   get hasProgressed(): boolean {
-    return this.#hasWritten || this.#checkpointer.hasAdvanced;
+    const hasWritten = this.#context.stats.docsWritten > this.#earlierDocsWritten;
+    return hasWritten || this.#checkpointer.hasAdvanced;
   }
 
   /** Whether a live replication has caught up, and waits for changes. */
@@ -198,13 +200,8 @@ export class Loop {
       countOthers: () => (page.pending === null ? null : page.pending + skipped.size),
       getCoveredSeq: () => (skipped.isEmpty && !batch.hasSkipped ? page.lastSeq : undefined),
     });
-    // A pull that has read ahead would send no request during slow writes, and miss an outage.
-    const timer = startInterval(() => {
-      if (attempt.step === 'writing' && !this.#direction.isPush) this.#checkpointer.checkSource();
-    }, WRITE_INTERVAL_MS);
-    const stopTimer = onAbort(attempt.signal, () => clearInterval(timer));
     try {
-      await run.run();
+      await this.#watchSource(run.run(), () => attempt.step === 'writing');
     } catch (error) {
       throwIfAborted(attempt.signal);
       this.#direction.isCareful = true;
@@ -212,15 +209,11 @@ export class Loop {
         this.#context.log.ignoreFailureOf('Finishing the earlier changes'),
       );
       throw error;
-    } finally {
-      stopTimer();
-      clearInterval(timer);
-      this.#hasWritten ||= run.hasWritten;
     }
     this.#direction.builtinLimits.recordBatch();
     if (!run.hasWritten) return;
     this.#direction.isCareful = false;
-    this.#pipeline.speedUp();
+    if (!this.#direction.isCareful) this.#pipeline.speedUp();
   }
 
   /** Records how far a batch has got. The files before a bad document would otherwise never arrive. */
@@ -345,22 +338,30 @@ export class Loop {
       checkFeed: () => this.#options.guard.check(),
       signal: controller.signal,
     });
-    try {
+    let step: Step | undefined;
+    const transferAll = async () => {
       let batch = await pipeline.nextBatch();
-      for (; !batch.page.isEnd; batch = await pipeline.nextBatch()) await this.#makeUp(batch);
+      for (; !batch.page.isEnd; batch = await pipeline.nextBatch())
+        await this.#makeUp(batch, (next) => (step = next));
+    };
+    try {
+      await this.#watchSource(transferAll(), () => step === 'writing');
     } finally {
       controller.abort();
     }
   }
 
-  async #makeUp(batch: Batch): Promise<void> {
+  async #makeUp(batch: Batch, onStep: (step: Step) => void): Promise<void> {
     const { changes } = batch.page;
     const { signal } = this.#attempt;
     const run = new BatchRun({
       ...this.#options,
       batch,
       context: this.#context,
-      onStep: () => throwIfAborted(signal),
+      onStep: (step) => {
+        throwIfAborted(signal);
+        onStep(step);
+      },
       countOthers: () =>
         this.#pendingChanges === null
           ? null
@@ -370,7 +371,6 @@ export class Loop {
     try {
       await run.run();
     } finally {
-      this.#hasWritten ||= run.hasWritten;
       const progress = { ...batch.finish(), batch: changes, seq: undefined, isCaughtUp: false };
       this.#skipped.recordFinished(progress.changes.length);
       if (!signal.aborted) await this.#runAdvanceHooks(progress);
@@ -378,6 +378,20 @@ export class Loop {
   }
 
   // Both passes
+
+  /** A pull that has read ahead would send no request during slow writes, and miss an outage. */
+  async #watchSource(transfer: Promise<void>, isWriting: () => boolean): Promise<void> {
+    const timer = startInterval(() => {
+      if (isWriting() && !this.#direction.isPush) this.#checkpointer.checkSource();
+    }, WRITE_INTERVAL_MS);
+    const removeListener = onAbort(this.#attempt.signal, () => clearInterval(timer));
+    try {
+      await transfer;
+    } finally {
+      removeListener();
+      clearInterval(timer);
+    }
+  }
 
   /** @throws {RestartRequiredError} if the attempt is in doubt. */
   async #flush(): Promise<void> {

@@ -377,7 +377,7 @@ export class Startup {
 
   #createCheckpointer(replicationId: string): Checkpointer {
     const { signal } = this.#attempt;
-    const { ownCheckpoint, restoreDetector, failures } = this.#direction;
+    const { ownCheckpoint, restoreDetector, outageProbe, failures } = this.#direction;
     const { source, target, options, log } = this.#context;
     throwIfAborted(signal);
     this.#replicationId = replicationId;
@@ -389,6 +389,7 @@ export class Startup {
       mode,
       restoreDetector,
       guard: this.#guard,
+      outageProbe,
       failures,
       isPrompt: this.#attempt.isRetry,
       ownCheckpoint,

@@ -29,6 +29,7 @@ import {
 } from '../../util/async.js';
 import { CheckpointStore, type WriteOptions } from './checkpoint-store.js';
 import type { OutageGuard } from './outage-guard.js';
+import type { OutageProbe } from './outage-probe.js';
 import type { OwnCheckpoint } from './own-checkpoint.js';
 import type { RestoreDetector } from './restore-detector.js';
 
@@ -68,6 +69,7 @@ export interface CheckpointerOptions {
   mode: ReplicateOptions['checkpoint'];
   restoreDetector: RestoreDetector;
   guard: OutageGuard;
+  outageProbe: OutageProbe;
   failures: RequestFailures;
   /** Write the first checkpoint at once, because the next failure may prevent a later one. */
   isPrompt: boolean;
@@ -282,15 +284,13 @@ export class Checkpointer {
     if (store.lastKnown === expected && !signal.aborted) restoreDetector.check(store, stored);
   }
 
-  /** There is nothing to compare, but the request fails if the server is down. */
   async #readUnusedStore(): Promise<void> {
-    await this.#unusedStore
-      ?.peek()
-      .catch((error: unknown) => this.#ignoreRefusal(error, undefined));
+    const { outageProbe, failures } = this.#options;
+    if (this.#unusedStore) await outageProbe.send(this.#unusedStore, failures);
   }
 
   /** PouchDB would not have sent the request, so only an outage matters. */
-  #ignoreRefusal<T>(error: unknown, result: T): T {
+  #ignoreRefusal(error: unknown, result: CheckpointDoc | undefined): CheckpointDoc | undefined {
     if (mayBeOutage(error)) throw error;
     this.#options.failures.recordSuccess('checkpointRead');
     return result;

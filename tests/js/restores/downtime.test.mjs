@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
-import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { makeDocs, makeFileDoc, setupServer } from '../../support/fixtures.mjs';
 import { getPouchVariants } from '../../support/parity.mjs';
 import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitForEvent } from '../../support/record-events.mjs';
@@ -113,16 +113,16 @@ async function failUploadSinceNow({ couch, database, db, url, downtimeMs, listNo
 }
 
 /** The pull has downloaded everything, and is still writing when the server is back. */
-async function restoreDuringSlowWrites({ couch, database, db, url, ...scene }) {
-  database.bulkDocs(makeDocs(15, 100));
+async function restoreDuringSlowWrites({ couch, database, db, url, ...scene }, { docs, options }) {
+  await db.replicate.from(url, options);
+  database.bulkDocs(docs.slice(0, 15));
   const restore = scene.backUp();
-  database.bulkDocs(makeDocs(80, 200));
+  database.bulkDocs(docs.slice(15));
   const { _bulkDocs: bulkDocs } = db;
   db._bulkDocs = (request, ...rest) => {
     const isLocalDoc = request.docs.every(({ _id }) => _id.startsWith('_local/'));
     setTimeout(() => bulkDocs.call(db, request, ...rest), isLocalDoc ? 0 : 1_500);
   };
-  const options = { checkpoint: 'target', batch_size: 10 };
   const pull = db.replicate.from(url, { ...options, retry: true, back_off_function: () => 500 });
   await waitForEvent(pull, 'change');
 
@@ -158,7 +158,19 @@ const SCENARIOS = {
     lostByBuiltin: ['during-outage'],
   },
   "the server is restored during the slow writes of a pull with `checkpoint: 'target'`": {
-    play: restoreDuringSlowWrites,
+    play: (scene) =>
+      restoreDuringSlowWrites(scene, {
+        docs: makeDocs(95, 100),
+        options: { checkpoint: 'target', batch_size: 10 },
+      }),
+    lostByBuiltin: [],
+  },
+  'the server is restored during the slow writes of files that `filesLast` has skipped': {
+    play: (scene) =>
+      restoreDuringSlowWrites(scene, {
+        docs: Array.from({ length: 35 }, (_, index) => makeFileDoc(`file-${index}`, 270_000)),
+        options: { batch_size: 5, fastSync: { filesLast: true } },
+      }),
     lostByBuiltin: [],
   },
 };
