@@ -101,7 +101,7 @@ export const ACCEPTED_DIFFERENCES = [
   },
   {
     difference:
-      'With `first` or `filesLast`, the other documents or the files wait for a search of the feed. Edits are compared while files are on their way',
+      'With `first`, the other documents wait for a search of the feed. With `filesLast`, the files wait for two round trips, and edits are compared while files are on their way',
     reason: 'The app has asked for that order. PouchDB does nothing else during an upload',
     respects: [
       ...ARRIVALS,
@@ -119,8 +119,8 @@ export const ACCEPTED_DIFFERENCES = [
       const searchMs = plugin.searchedChanges * (deployment.filterMs ?? 0);
       if (first && (first.doc_ids || steps.some(hasServerFilter))) return searchMs;
       if (!filesLast || respect !== 'last-document-later') return 0;
-      // The second pass reads the feed again, and has a diff of its own.
-      return (steps.some(hasServerFilter) ? searchMs : 0) + 2 * deployment.roundTripMs;
+      // The second pass has a diff and a download of its own.
+      return 2 * deployment.roundTripMs;
     },
   },
 ];

@@ -33,7 +33,7 @@ import { getProperty } from '../../../util/guards.js';
 import type { Interruption } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import { type ChangeBuffer, type CouchReaderOptions, feedContextOf } from './change-buffer.js';
-import type { FailedTry, PageSizer, FeedRequestKind } from './page-sizer.js';
+import type { FailedTry, FeedRequestKind,PageSizer } from './page-sizer.js';
 
 /**
  * Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`.

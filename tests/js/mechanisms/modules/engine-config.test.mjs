@@ -15,6 +15,7 @@ const SETTINGS = {
   kind: 'read',
   isLowPriority: false,
   concurrency: undefined,
+  maxDocs: undefined,
   connections: 6,
   maxBufferBytes: 16_000_000,
   stallTimeoutMs: 20_000,
