@@ -33,7 +33,7 @@ import { getProperty } from '../../../util/guards.js';
 import type { Interruption } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
 import { type ChangeBuffer, type CouchReaderOptions, feedContextOf } from './change-buffer.js';
-import type { FailedTry, FeedRequestKind,PageSizer } from './page-sizer.js';
+import type { FailedTry, FeedRequestKind, PageSizer } from './page-sizer.js';
 
 /**
  * Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`.
@@ -110,8 +110,7 @@ export class FeedClient {
    * @throws The error of the last try.
    */
   withRepeats<T>(kind: FeedRequestKind, request: () => Promise<T>): Promise<T | undefined> {
-    const { source, buffer, login, failures, signal } = this.#options;
-    if (login && !login.isAccepted) return request();
+    const { source, buffer, failures, signal } = this.#options;
     let tries = 0;
     const tryRequest = async () => {
       const throttling = this.#throttling;
@@ -205,7 +204,7 @@ export class FeedClient {
   }
 
   async #fetch(request: FeedRequest, deadline: Deadline): Promise<unknown> {
-    const { source, login, stats } = this.#options;
+    const { source, stats } = this.#options;
     const { query, body } = this.#buildQuery(request);
     const path = buildChangesPath(query, request);
     const settings = {
@@ -216,7 +215,6 @@ export class FeedClient {
     };
     const sentAt = performance.now();
     const response = await source.fetch(path, { ...(body && { method: 'POST', body }), settings });
-    if (response.ok) login?.accept();
 
     let firstByteAt: number | undefined;
     const onProgress = () => {
