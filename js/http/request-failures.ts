@@ -114,6 +114,8 @@ export class RequestFailures {
   /** Call this when the replication reports a failed attempt itself, or ends. */
   stop(): void {
     for (const kind of this.#errors.keys()) this.#lastingKinds.add(kind);
+    // The next attempt starts with this request, and would repeat it in place of those.
+    if (this.isFailing) this.#lastingKinds.add('info');
     this.#errors.clear();
     this.#stopTimer();
   }

@@ -272,8 +272,8 @@ export class Startup {
     const databasesExist = awaitLater(this.#ensureDatabasesExist());
     this.#startSpeculatively(guess);
     // There may be a password that the plugin cannot see, and on a new device a typo is likely. So
-    // only two requests are sent at first.
-    if (guess) await databasesExist;
+    // only two requests are sent at first. After a failure, one shows whether it has ended.
+    if (guess || this.#attempt.isRetry) await databasesExist;
     const actualId = this.#identify();
     this.#direction.group.letOtherDirectionStart();
     await databasesExist;
