@@ -107,10 +107,16 @@ export function isNetworkError(error: unknown): boolean {
  */
 export function isFetchFailure(error: unknown): boolean {
   if (!isNetworkError(error)) return false;
-  const { name = '', code } = inspectError(error);
-  return (
-    code === 'fast_sync_attachment' || ['TypeError', 'SyntaxError', 'FetchError'].includes(name)
-  );
+  return inspectError(error).code === 'fast_sync_attachment' || hasFetchErrorName(error);
+}
+
+/** Whether the app's code has thrown an error of its own, before the server has ever responded. */
+export function isAppError(error: unknown): boolean {
+  return hasErrorClass(error, 'unknown') && !hasFetchErrorName(error);
+}
+
+function hasFetchErrorName(error: unknown): boolean {
+  return ['TypeError', 'SyntaxError', 'FetchError'].includes(inspectError(error).name ?? '');
 }
 
 /** Returns the status of the response, or `undefined` if there was no valid response. */

@@ -14,6 +14,7 @@ import type { DiffResult } from '../protocol/diff-result.js';
 import { isDesignDocId } from '../protocol/paths.js';
 import { docsToLeaves, groupLeaves, revisionOf } from '../protocol/revisions.js';
 import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
+import { getProperty } from '../util/guards.js';
 import { canonicalUrl } from '../util/url.js';
 import { writesWholeBatches } from './batch-limits.js';
 import type { TransferContext } from './context.js';
@@ -194,8 +195,17 @@ export class Batch {
     if (!failure) return { docs, undelivered };
     const end = indexOf(failure);
     const { source } = this.#params.context;
+    // If the app's own `bulkGet` returns an error in a row, PouchDB writes the rest of its batch.
+    const isAppRow =
+      failure.reason === 'failed' &&
+      getProperty(failure.error, 'code') === 'fast_sync_row' &&
+      !source.isUnmodified('bulkGet');
+    const mayWrite = ({ _id }: Doc) =>
+      isAppRow
+        ? this.#groups.groupOf(_id) <= this.#groups.groupOf(failure.revision.id)
+        : this.#groups.indexOf(_id) < end;
     return {
-      docs: docs.filter(({ _id }) => this.#groups.indexOf(_id) < end),
+      docs: docs.filter(mayWrite),
       undelivered: undelivered.filter((entry) => indexOf(entry) < end),
       error:
         failure.reason === 'failed'

@@ -1,4 +1,5 @@
 // Lets the planner repeat a request that cannot be split, such as that for a page of the feed.
+import { isAppError } from '../../http/error-classes.js';
 import type { RepeatOptions } from '../database.js';
 import { Job } from './job.js';
 import type { Server } from './server/server.js';
@@ -15,12 +16,13 @@ export async function sendWithRepeats<T>(
   { kind, ...options }: RepeatOptions,
 ): Promise<T> {
   let latest = request();
-  const hasFailed = await latest.then(
-    () => false,
-    () => true,
-  );
-  if (!hasFailed) options.failures?.recordSuccess(kind);
-  if (!hasFailed || options.signal.aborted) return latest;
+  try {
+    const result = await latest;
+    options.failures?.recordSuccess(kind);
+    return result;
+  } catch (error) {
+    if (options.signal.aborted || isAppError(error)) throw error;
+  }
 
   let isRepeat = false;
   const job = new Job<string>({

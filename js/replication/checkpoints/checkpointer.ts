@@ -415,14 +415,15 @@ export class Checkpointer {
     await this.#expireOutdatedReads();
     if (!this.#hasCaughtUp && !this.#isOverwriting) await this.#readUnusedStore();
 
-    // The server comes first, so that the local document can only be ahead after a restore.
-    const isPull = source.isRemote && !target.isRemote;
-    if (isPull) await this.#writeSource(position, settings);
+    // The server comes first, so that the local document can only be ahead after a restore. An app
+    // that has replaced `put` sees PouchDB's order.
+    const isSourceFirst = source.isRemote && !target.isRemote && !source.needsEveryCheckpoint;
+    if (isSourceFirst) await this.#writeSource(position, settings);
     const checkQuorum = this.#options.prepareQuorumCheck();
     const isWritten = await this.#writeStore(this.#targetStore, position, settings);
     await checkQuorum();
     if (!isWritten) return;
-    if (!isPull) await this.#writeSource(position, settings);
+    if (!isSourceFirst) await this.#writeSource(position, settings);
     throwIfAborted(this.#abandon.signal);
     this.#hasAdvanced = true;
     ownCheckpoint?.record(this.#sessionId, position.last_seq);
