@@ -121,6 +121,8 @@ export class Liveness {
     if (status >= 500) return;
     this.#lastDataAt = performance.now();
     this.#hasDatabaseResponded ||= url.startsWith(this.databaseUrl);
+    // A rate limit is no sign that the replication can continue.
+    if (status === 429) return;
     for (const failures of this.#watchers) failures.recordSuccess('response');
   }
 

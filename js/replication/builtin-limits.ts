@@ -46,8 +46,8 @@ export class BuiltinLimits {
     for (const remote of this.#remotes) await remote.waitUntilIdle(signal);
   }
 
-  /** Call this after each batch. It ends the failure that has caused the fallback. */
-  recordBatch(): void {
+  /** Call this when a batch has been written. It ends the failure that has caused the fallback. */
+  recordWrite(): void {
     const { target, failures } = this.#getContext();
     if (this.#isActive) failures?.recordSuccess(target.isRemote ? 'upload' : 'download');
   }

@@ -222,13 +222,29 @@ test('counts the five seconds from a failure of `GET /`', TIMEOUT, async (t) => 
   pull.cancel();
 });
 
-test('counts the five seconds from a failure of the feed that logs in', TIMEOUT, async (t) => {
+test('counts the five seconds from a failure of the first page of the feed', TIMEOUT, async (t) => {
   const { couch, url } = await setupServer(t, { docs: 5, roundTripMs: 600 });
   const action = faults.resetBeforeHandling();
   const fault = couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action });
   const pull = createLocalDb(t, withWasm).replicate.from(url.replace('//', '//anna:secret@'), LIVE);
   t.after(() => pull.cancel());
   const pauses = collectEvents(pull, 'paused');
+
+  await waitFor(t, () => fault.hits > 0);
+  await sleep(MAX_DELAY_MS);
+
+  assert.ok(pauses.some(Boolean));
+});
+
+test('counts the five seconds from the first 429 of a live feed', TIMEOUT, async (t) => {
+  const { couch, database, url } = await setupServer(t, { docs: 5, roundTripMs: 20 });
+  const pull = createLocalDb(t, withWasm).replicate.from(url, LIVE);
+  t.after(() => pull.cancel());
+  await waitForEvent(pull, 'paused');
+  const pauses = collectEvents(pull, 'paused');
+  const action = faults.status(429);
+  const fault = couch.faults.add({ when: { path: /_changes/ }, times: Infinity, action });
+  database.put({ _id: 'news' });
 
   await waitFor(t, () => fault.hits > 0);
   await sleep(MAX_DELAY_MS);

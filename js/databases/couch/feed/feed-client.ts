@@ -28,7 +28,12 @@ import {
 } from '../../../protocol/changes.js';
 import { isSeq } from '../../../protocol/sequences.js';
 import type { RawFeedRow } from '../../../protocol/types.js';
-import { type Notifier, onAbort, throwIfAborted } from '../../../util/async.js';
+import {
+  createChildController,
+  onAbort,
+  throwIfAborted,
+  type Notifier,
+} from '../../../util/async.js';
 import { getProperty } from '../../../util/guards.js';
 import type { Interruption } from '../../common/changes-reader.js';
 import type { Server } from '../server/server.js';
@@ -109,8 +114,10 @@ export class FeedClient {
    * @returns `undefined` if a truncated response has added rows, or if requests have fallen back.
    * @throws The error of the last try.
    */
-  withRepeats<T>(kind: FeedRequestKind, request: () => Promise<T>): Promise<T | undefined> {
+  async withRepeats<T>(kind: FeedRequestKind, request: () => Promise<T>): Promise<T | undefined> {
     const { source, buffer, failures, signal } = this.#options;
+    // A fallback ends the repeats with its error, because a result would count as a success.
+    const repeats = createChildController(signal);
     let tries = 0;
     const tryRequest = async () => {
       const throttling = this.#throttling;
@@ -128,10 +135,20 @@ export class FeedClient {
         const isNewRequest = hasFallenBack || buffer.totalCount > rowCount;
         if (!isNewRequest || retryAfterOf(error) !== undefined) throw error;
         failures?.record('feed', error);
-        return undefined;
+        if (buffer.totalCount > rowCount) return undefined;
+        repeats.abort();
+        throw error;
       }
     };
-    return source.withRepeats(tryRequest, { kind: 'feed', failures, signal });
+    try {
+      const options = { kind: 'feed', failures, signal: repeats.signal } as const;
+      return await source.withRepeats(tryRequest, options);
+    } catch (error) {
+      if (repeats.signal.aborted && !signal.aborted) return undefined;
+      throw error;
+    } finally {
+      repeats.abort();
+    }
   }
 
   /**

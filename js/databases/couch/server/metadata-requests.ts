@@ -94,7 +94,8 @@ export class MetadataRequests {
 
     // The app need not hear of a request that the replication can do without, unless all others fail too.
     const onError = (error: unknown) => {
-      if (mayBeOutage(error) && !signal.aborted) liveness.reportUnlessResponding(error);
+      const isUnavailable = mayBeOutage(error) || isThrottled(error);
+      if (isUnavailable && !signal.aborted) liveness.reportUnlessResponding(error);
       throw error;
     };
     return database.withRepeats(() => request().catch(onError), { kind: 'info', signal });
