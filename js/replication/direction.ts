@@ -78,6 +78,8 @@ export class Direction {
   readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
   readonly builtinLimits: BuiltinLimits;
+  /** The most changes that an attempt has finished from the latest starting point. */
+  furthest: { since: Seq; count: number } | undefined;
   /** See `FeedControls.sizerKey`. After a backoff, the size of the pages starts anew. */
   sizerKey = {};
   readonly #options: DirectionOptions;

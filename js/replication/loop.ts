@@ -59,6 +59,9 @@ export class Loop {
   readonly #checkpointer: Checkpointer;
   readonly #isLive: boolean;
   readonly #earlierDocsWritten: number;
+  /** The most changes that an earlier attempt has finished from the same checkpoint. */
+  readonly #earlierFinishedCount: number;
+  #finishedCount = 0;
   /** Every change up to here is written, denied or skipped. */
   #position: Seq;
   /** The changes after the latest page, if the source reports them. */
@@ -84,6 +87,8 @@ export class Loop {
     this.#position = options.checkpointSeq;
     this.#isLive = isLive(options.direction.context.options);
     this.#earlierDocsWritten = this.#context.stats.docsWritten;
+    const { furthest } = options.direction;
+    this.#earlierFinishedCount = furthest?.since === options.checkpointSeq ? furthest.count : 0;
     options.events.setLastSeq(options.checkpointSeq);
   }
 
@@ -118,10 +123,14 @@ export class Loop {
     return this.#hasPaused;
   }
 
-  /** Whether the target has accepted documents, or the checkpoint has advanced. A denial may recur. */
+  /**
+   * Whether the checkpoint has advanced, or the attempt has got further than earlier ones by writing.
+   * A write alone may recur, as that of a revision which the target has compacted.
+   */
   get hasProgressed(): boolean {
     const hasWritten = this.#context.stats.docsWritten > this.#earlierDocsWritten;
-    return hasWritten || this.#checkpointer.hasAdvanced;
+    const isFurther = this.#finishedCount > this.#earlierFinishedCount;
+    return (hasWritten && isFurther) || this.#checkpointer.hasAdvanced;
   }
 
   /** Whether a live replication has caught up, and waits for changes. */
@@ -210,8 +219,8 @@ export class Loop {
       );
       throw error;
     }
-    this.#direction.builtinLimits.recordBatch();
     if (!run.hasWritten) return;
+    this.#direction.builtinLimits.recordWrite();
     this.#direction.isCareful = false;
     if (!this.#direction.isCareful) this.#pipeline.speedUp();
   }
@@ -254,6 +263,7 @@ export class Loop {
   async #advance(batch: Batch, { isCaughtUp = false } = {}): Promise<void> {
     const { seq: listedSeq, ...progress } = batch.finish();
     this.#direction.activeTask.advance(progress.changes.length);
+    this.#recordFinished(progress.changes.length - progress.skippedIds.size);
     const seq = listedSeq === undefined ? undefined : await this.#findStableSeq(listedSeq);
     this.#position = seq ?? this.#position;
     if (listedSeq !== undefined && this.#skipped.isEmpty) this.#events.setLastSeq(listedSeq);
@@ -373,6 +383,7 @@ export class Loop {
     } finally {
       const progress = { ...batch.finish(), batch: changes, seq: undefined, isCaughtUp: false };
       this.#skipped.recordFinished(progress.changes.length);
+      this.#recordFinished(progress.changes.length);
       if (!signal.aborted) await this.#runAdvanceHooks(progress);
     }
   }
@@ -397,6 +408,12 @@ export class Loop {
   async #flush(): Promise<void> {
     await this.#checkpointer.flush();
     this.#options.guard.check();
+  }
+
+  #recordFinished(changeCount: number): void {
+    this.#finishedCount += changeCount;
+    const count = Math.max(this.#finishedCount, this.#earlierFinishedCount);
+    this.#direction.furthest = { since: this.#options.checkpointSeq, count };
   }
 
   async #runAdvanceHooks(advance: Advance): Promise<void> {
