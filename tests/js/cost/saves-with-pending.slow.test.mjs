@@ -21,6 +21,9 @@ const SAVE_COUNT = 25;
 
 const SETTLE_MS = 5_000;
 
+/** An attempt that repeats its requests still reads the saves. */
+const FAILED_ATTEMPT_MS = 30_000;
+
 /** Allows for longer sequences in checkpoints, and for scans that overlap in another way. */
 const MAX_RATIO = 1.2;
 
@@ -88,7 +91,7 @@ async function measure(t, count, scenario) {
   if (isOffline) {
     await couch.goOffline();
     await db.bulkDocs(makeDocs(count, count));
-    await sleep(SETTLE_MS);
+    await sleep(FAILED_ATTEMPT_MS);
   }
 
   couch.clearLog();
