@@ -94,7 +94,11 @@ function getFailureLimits(plugin, builtin, scenario) {
     !hasEscapedFault(plugin, builtin, scenario)
   )
     limits.push({ kind: 'fails', measure: 'failedCalls', limit: 0 });
-  if (builtin.toldMs !== undefined) {
+  // A request for the upload records may fail after all documents have arrived.
+  const wasFinished =
+    plugin.missingIds.length <= builtin.missingIds.length &&
+    (plugin.lastMs ?? 0) < plugin.silentSinceMs;
+  if (builtin.toldMs !== undefined && !wasFinished) {
     // The response that reveals the failure may be the last of several.
     const limit = Math.max(REPORT_DELAY_MS, builtin.silentMs) + scenario.deployment.roundTripMs;
     limits.push({ kind: 'tells-later', measure: 'silentMs', limit });

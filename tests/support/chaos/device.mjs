@@ -71,6 +71,11 @@ export class Device {
   /** When the last call of `verify()` ended, or `Infinity` while it runs. */
   #verifiedAt = -Infinity;
   #isTryingBuiltin = false;
+  /**
+   * The built-in replicator can give a conflicting leaf the winner's attachment. Like the plain route,
+   * it also stores a download that was truncated without an error.
+   */
+  #mayHaveDamagedFiles = false;
 
   /**
    * @param {string} user
@@ -138,6 +143,7 @@ export class Device {
         await this.oracle(database).recordSkipped(scope);
     }
     if (this.#app?.plugin || config.replicator !== 'builtin') this.#startedReplications = [];
+    this.#mayHaveDamagedFiles ||= config.replicator !== 'withWasm';
     this.#mayLackRecords ||= config.replicator === 'builtin';
     if (config.fastSync?.compressUploads) this.#requestRules.allowCompression();
     this.#launchedAt = Date.now();
@@ -408,7 +414,8 @@ export class Device {
       await session.waitUntilCaughtUp();
       const { error, scope } = session;
       if (!error || mayFail || (await oracle.isUnauthorized(scope))) break;
-      if (mayLoseRace) continue;
+      // A rate limit with that status looks like an outage, which ends the attempts of PouchDB too.
+      if (mayLoseRace || (error.status === 503 && attempt < MAX_FINAL_ATTEMPTS)) continue;
       if (!(await oracle.isBlocked(scope)))
         oracle.report({ kind: 'one-shot-fails', detail: error.message, dependsOnBuiltin });
       else if ((await oracle.findOutstanding(scope)).length === 0) break;
@@ -459,7 +466,7 @@ export class Device {
     try {
       await oracle.checkVerify(
         () => withTimeout(plugin.verify(db, opened, { repair, push: {}, pull: {} })),
-        { ...conditions, usesPlainRoute },
+        { ...conditions, usesPlainRoute, mayHaveDamagedFiles: this.#mayHaveDamagedFiles },
       );
     } catch (error) {
       this.#context.log(`${this.#user} verify ${database}: ${error.message}`);

@@ -25,6 +25,7 @@ import { DATABASE_NAMES } from './scenario.mjs';
  * @property {boolean} wasFailedByServer Unlike an outage, such a fault only meets some requests.
  * @property {number} [toldMs] When the app first learned of a failure.
  * @property {number} silentMs For how long requests had been failing before that, at most.
+ * @property {number} [silentSinceMs] When those began to fail.
  * @property {number} [pushResumeMs] The time from the end of the faults until a push that they had
  *   held up continued.
  * @property {number} [pullResumeMs] The same for a pull.
@@ -202,7 +203,9 @@ export class Measurement {
   /** @param {number | undefined} failingSinceMs */
   #recordSilence(failingSinceMs) {
     if (failingSinceMs === undefined || this.#times.toldMs !== undefined) return;
-    this.#times.silentMs = Math.max(this.#times.silentMs, this.#now - failingSinceMs);
+    if (this.#now - failingSinceMs <= this.#times.silentMs) return;
+    this.#times.silentMs = this.#now - failingSinceMs;
+    this.#times.silentSinceMs = failingSinceMs;
   }
 
   /** @param {Direction} direction */

@@ -251,6 +251,9 @@ export class Oracle {
    */
   async mayWaitForFiles(leaf) {
     const docs = await this.getReplicas(leaf.direction).source.leafDocs(leaf.id);
+    // If the server's attachments cannot be looked up, any edit may remove one.
+    const isPushedEdit = leaf.direction === 'push' && parseInt(leaf.rev, 10) > 1;
+    if (isPushedEdit && this.#server.hasFailedRequest) return true;
     return areLargeFiles(getStubs(docs)) || this.mayRemove(leaf);
   }
 
@@ -580,6 +583,14 @@ export class Oracle {
     );
   }
 
+  /** @param {string} id */
+  async #hasOtherAttachments(id) {
+    const listDigests = (/** @type {any[]} */ docs) =>
+      docs.flatMap((doc) => getStubs([doc]).map(({ digest }) => `${doc._rev} ${digest}`));
+    const remoteDigests = new Set(listDigests(this.#remote.leafDocs(id)));
+    return listDigests(await this.#local.leafDocs(id)).some((each) => !remoteDigests.has(each));
+  }
+
   /**
    * @param {string} id
    * @returns {boolean} Whether the server has several leaves of the document.
@@ -622,10 +633,11 @@ export class Oracle {
    * Checks that `verify()` lists the missing documents and, with `repair`, transfers them.
    *
    * @param {() => Promise<{ missingOnLocal: string[], missingOnRemote: string[], differentAttachments?: string[] }>} verify
-   * @param {{ isIdle: boolean, repair?: boolean, usesPlainRoute: boolean }} conditions `isIdle` means
-   *   that no other replication is running and no fault is active, so the result must be exact.
+   * @param {{ isIdle: boolean, repair?: boolean, usesPlainRoute: boolean, mayHaveDamagedFiles: boolean }} conditions
+   *   `isIdle` means that no other replication is running and no fault is active, so the result must
+   *   be exact.
    */
-  async checkVerify(verify, { isIdle, repair, usesPlainRoute }) {
+  async checkVerify(verify, { isIdle, repair, usesPlainRoute, mayHaveDamagedFiles }) {
     const startedAt = Date.now();
     const missingBefore = await this.findMissing();
     const result = await verify();
@@ -645,8 +657,11 @@ export class Oracle {
       // The device has the only attachments of a document that the server cannot read.
       // To PouchDB's own requests, it looks the same if the gateway decodes their paths.
       const mayMissFiles = usesPlainRoute && this.#server.rewritesUrls;
-      for (const id of result.differentAttachments ?? [])
-        if (mayMissFiles || this.#server.isCorrupt(this.#databaseName, id)) listedIds.delete(id);
+      for (const id of result.differentAttachments ?? []) {
+        const isDamaged = mayHaveDamagedFiles && (await this.#hasOtherAttachments(id));
+        if (isDamaged || mayMissFiles || this.#server.isCorrupt(this.#databaseName, id))
+          listedIds.delete(id);
+      }
       if (isIdle && listedIds.size > 0)
         this.report({
           kind: 'verify-lists-present',

@@ -125,8 +125,8 @@ export class OrderChecker {
   }
 
   /**
-   * Checks that a write which takes something away from the target passes nothing at all, because
-   * an earlier document may have the only copy.
+   * Checks that a write which takes something away from the target passes no document that is not
+   * deleted, because that may have the only copy.
    *
    * @param {Leaf[]} written
    * @param {ObservedRow[]} others
@@ -137,7 +137,8 @@ export class OrderChecker {
       const position = await this.#findPositionOfRemoval(id, revisions);
       reached = Math.max(reached, position ?? -1);
     }
-    this.#oracle.reportLeaves('passed-by-removal', await this.#findOwedBefore(reached, others));
+    const liveRows = others.filter(({ isDeleted }) => !isDeleted);
+    this.#oracle.reportLeaves('passed-by-removal', await this.#findOwedBefore(reached, liveRows));
   }
 
   /**

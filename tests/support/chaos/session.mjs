@@ -313,7 +313,9 @@ export class Session {
       this.#oracle.report({ kind: 'gave-up', detail: 'a live replication completed' });
     if (options.since) return;
     await this.#oracle.checkComplete(this.#missingAtStart, this.#startedAt);
-    if (direction === 'sync' && !this.#scope.covers && options.checkpoint !== false)
+    // Without the server's checkpoint of the push, nothing shows that uploads are gone.
+    const showsRestores = options.checkpoint !== false && options.checkpoint !== 'source';
+    if (direction === 'sync' && !this.#scope.covers && showsRestores)
       this.#oracle.recordFullSync(this.#startedAt);
   }
 
