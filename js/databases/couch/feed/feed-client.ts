@@ -30,9 +30,9 @@ import { isSeq } from '../../../protocol/sequences.js';
 import type { RawFeedRow } from '../../../protocol/types.js';
 import {
   createChildController,
+  type Notifier,
   onAbort,
   throwIfAborted,
-  type Notifier,
 } from '../../../util/async.js';
 import { getProperty } from '../../../util/guards.js';
 import type { Interruption } from '../../common/changes-reader.js';

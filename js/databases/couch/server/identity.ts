@@ -3,7 +3,6 @@
 import type { HttpResponse } from '../../../http/types.js';
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import { parseServerInfo, type ServerInfo } from '../../../protocol/database-info.js';
-import type { Seq } from '../../../protocol/types.js';
 import { canonicalUrl, hasMalformedCredentials } from '../../../util/url.js';
 import type { InfoCache } from './info-cache.js';
 import { type Connection, type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
