@@ -57,7 +57,7 @@ const OTHER_DIFFERENCES = {
  */
 function findViolations(measures, fault = 'internalError') {
   const scenario = {
-    deployment: { roundTripMs: 20 },
+    deployment: { roundTripMs: 20, bytesPerMs: 200 },
     apps: [{ fastSync: {} }],
     steps: [
       { type: 'measure' },

@@ -1,6 +1,7 @@
 // Compares the measures of one situation with those of the built-in replicator. The margins are what
 // a user would notice. If the plugin exceeds one, fix the plugin.
 
+import assert from 'node:assert/strict';
 import { ACCEPTED_DIFFERENCES } from './accepted-differences.mjs';
 import { REPORT_DELAY_MS } from './refused-documents.mjs';
 import { hasServerFilter, PHOTO_BYTES } from './scenario.mjs';
@@ -230,7 +231,10 @@ function getAllowance(input) {
   const differences = ACCEPTED_DIFFERENCES.filter(({ respects }) =>
     respects.includes(input.respect),
   );
-  return differences.reduce((sum, difference) => sum + difference.getAllowance(input), 0);
+  const allowance = differences.reduce((sum, each) => sum + each.getAllowance(input), 0);
+  // No measure exceeds NaN, which would excuse everything.
+  assert.ok(allowance >= 0, `The allowance for ${input.respect} is ${allowance}`);
+  return allowance;
 }
 
 /**
