@@ -667,6 +667,7 @@ export class Server {
     this.#couch.databases.delete(MAIN_DATABASE);
     if (isEmpty) this.#createDatabase(MAIN_DATABASE);
     else this.#couch.databases.set(MAIN_DATABASE, this.#backup.copy());
+    this.database().searchedChangeCount = replaced.searchedChangeCount;
     this.#forwardUpdates();
     return replaced;
   }
