@@ -4,7 +4,7 @@
 //
 // The first pass may skip large files and echoes. From the end of the feed on, a second pass transfers
 // those, alongside the first. No checkpoint passes a change before that.
-import { throwIfSet } from '../core/errors.js';
+import { isStorageError, throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import { RestartRequiredError } from '../core/restarts.js';
 import { isPlainRemote } from '../databases/open.js';
@@ -217,6 +217,8 @@ export class Loop {
       await this.#finishBefore(error, batch).catch(
         this.#context.log.ignoreFailureOf('Finishing the earlier changes'),
       );
+      // A checkpoint would fail too, and `idb` may never say so. The next call would wait for it.
+      if (isStorageError(error) && !this.#context.target.isRemote) this.#checkpointer.discard();
       throw error;
     }
     if (!run.hasWritten) return;

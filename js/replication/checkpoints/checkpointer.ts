@@ -307,6 +307,15 @@ export class Checkpointer {
     await this.#pendingWrites;
   }
 
+  /** Gives up a scheduled checkpoint, unless its write has begun. */
+  discard(): void {
+    if (!this.#scheduled) return;
+    this.#scheduled.dueAt = FLUSHED;
+    this.#scheduled = undefined;
+    this.#isPositionSaved = false;
+    this.#rescheduled.notifyAll();
+  }
+
   get #isEnabled(): boolean {
     return !this.#options.signal.aborted && Boolean(this.#sourceStore ?? this.#targetStore);
   }
@@ -407,6 +416,7 @@ export class Checkpointer {
 
   async #write(scheduled: ScheduledWrite): Promise<void> {
     const { source, target, restoreDetector, guard, ownCheckpoint } = this.#options;
+    if (scheduled !== this.#scheduled) return;
     this.#scheduled = undefined;
     this.#lastWriteAt = performance.now();
     const position = this.#position;

@@ -284,21 +284,26 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
         callback(Object.assign(new Error(name), { name, status: 500 }));
       };
       // The `idb` adapter never calls back after the browser has aborted a transaction.
-      db._putLocal = function (...args) {
-        if (!isDiskFull()) originalPutLocal.apply(this, args);
+      const lostCheckpoints = [];
+      db._putLocal = function (doc, ...args) {
+        if (!isDiskFull()) originalPutLocal.call(this, doc, ...args);
+        else if ('last_seq' in doc) lostCheckpoints.push(doc);
       };
-
-      // The unfinished write of the first pull must not block the second pull either.
-      const startedAt = performance.now();
-      for (let attempt = 0; attempt < 2; attempt += 1) {
-        await assert.rejects(db.replicate.from(url, { batch_size: 500 }), {
+      const assertPullFails = () =>
+        assert.rejects(db.replicate.from(url, { batch_size: 500 }), {
           code: 'fast_sync_storage_full',
         });
-      }
+
+      const startedAt = performance.now();
+      await assertPullFails();
+      assert.deepEqual(lostCheckpoints, [], 'the next pull would wait for them');
+      await assertPullFails();
+      // The unfinished writes of the second pull must not block the third.
+      await assertPullFails();
       const elapsedMs = performance.now() - startedAt;
 
       assert.ok(elapsedMs < 120_000, `took ${elapsedMs} ms`);
-      assert.equal(writeCount, 3, 'each pull ends at its first failed write');
+      assert.equal(writeCount, 4, 'each pull ends at its first failed write');
     },
   );
 
