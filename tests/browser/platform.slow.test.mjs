@@ -282,6 +282,10 @@ inEachBrowser((browser) => {
       fastSync: { concurrency: 1 },
     });
     await waitUntil('a checkpoint on the server', () => database.localDocs.size > 0);
+    const [checkpointId] = database.localDocs.keys();
+    await waitUntil('the checkpoint in the browser, which is written second', () =>
+      firstTab.call('get', 'plugin', checkpointId).then(Boolean, () => false),
+    );
     await firstTab.page.close();
     hangingRequests.remove();
     await waitForRequestsToEnd(couch);
