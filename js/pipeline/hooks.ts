@@ -28,7 +28,7 @@ export interface Hooks {
   afterWrite?(result: WriteResult, changes: Change[]): Done;
   /** A batch is finished, or has failed. Its checkpoint is at most scheduled. */
   afterAdvance?(advance: Advance): Done;
-  /** The feed has no more changes at the moment, and none is skipped. */
+  /** The feed has no more changes at the moment, and the checkpoint covers all that it has listed. */
   afterCatchUp?(): Done;
   /** A one-shot replication has emitted `paused`, and is about to emit `complete`. */
   beforeComplete?(): Done;
@@ -57,12 +57,6 @@ export interface StartWait {
 export interface Start {
   /** The sequence that both checkpoints have reached, or 0. */
   checkpointSeq: Seq;
-  checkpoints: CheckpointControl;
-}
-
-/** `Checkpointer` documents the members. */
-export interface CheckpointControl {
-  flush(): Promise<void>;
 }
 
 export interface Advance {

@@ -123,8 +123,7 @@ export class Startup {
 
     throwIfAborted(signal);
     const { since, sharesSession } = startingPoint;
-    const start = { checkpointSeq: since, checkpoints: checkpointer };
-    await hooks.run((each) => each.afterStart?.(start));
+    await hooks.run((each) => each.afterStart?.({ checkpointSeq: since }));
     throwIfAborted(signal);
     this.#confirmedSince.resolve(since);
     const continuesEarlierCall = since !== 0 && stats.docsWritten === 0;

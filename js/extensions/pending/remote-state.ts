@@ -22,7 +22,7 @@ export async function findRecordStore(
 }
 
 /** An attempt of a push that has started. */
-export interface StartedPush extends Pick<Start, 'checkpointSeq'> {
+export interface StartedPush extends Start {
   /** `position` is the local sequence up to which the attempt is finished and recorded. */
   tracker: { readonly position: number };
   /** The upload records have covered all changes before those that it reads. */

@@ -1,7 +1,7 @@
 // Lets one tab catch up for all that run the same replication. This file decides which replications
 // share a lock, and which of their checkpoints are valid for other tabs. catch-up-lock.ts explains it.
 import { isDenial } from '../../core/errors.js';
-import type { CheckpointControl, Hooks } from '../../pipeline/hooks.js';
+import type { Hooks } from '../../pipeline/hooks.js';
 import { globals } from '../../platform/environment.js';
 import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
 import { type ReplicateOptions } from '../../pouchdb-internals/members.js';
@@ -42,13 +42,9 @@ export const tabs: Extension = {
 
 function createHooks({ direction, signal, restart }: AttemptView, lock: CatchUpLock): Hooks {
   const name = nameOf(direction);
-  let checkpoints: CheckpointControl | undefined;
   onAbort(signal, () => lock.markStopped(name));
   return {
     beforeStart: () => lock.startAttempt(name, signal),
-    afterStart(start) {
-      checkpoints = start.checkpoints;
-    },
     async beforeBatch(page) {
       const isBacklog = name === 'pull' && page.changes.length >= MIN_BACKLOG_CHANGES;
       if (isBacklog && !(await lock.startBacklog())) restart('another tab is catching up');
@@ -61,10 +57,8 @@ function createHooks({ direction, signal, restart }: AttemptView, lock: CatchUpL
       if (seq === undefined || seq === previous?.seq) return;
       positions.set(direction, { seq, moveCount: (previous?.moveCount ?? 0) + 1 });
     },
-    async afterCatchUp() {
-      if (!checkpoints || !lock.isCatchingUp(name)) return;
-      await checkpoints.flush();
-      if (!signal.aborted) lock.markCaughtUp(name);
+    afterCatchUp() {
+      if (lock.isCatchingUp(name) && !signal.aborted) lock.markCaughtUp(name);
     },
   };
 }
