@@ -3,35 +3,28 @@
 // written from the response of a stale replica. A push does not notice that, because its checkpoint
 // is past those changes. Nothing is uploaded here.
 import { startTimeout, type Timer } from '../../platform/timers.js';
-import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
+import { isLive, type ReplicateOptions } from '../../pouchdb-internals/members.js';
 import { unconfirmedLeaves } from '../../protocol/diff-result.js';
 import { RevisionSet } from '../../protocol/revision-set.js';
 import { leavesOf, toDocLeaves } from '../../protocol/revisions.js';
 import { scopeOf } from '../../protocol/scope.js';
-import type { RevisionRef } from '../../protocol/types.js';
 import type { Options } from '../../public-types.js';
 import { onAbort } from '../../util/async.js';
 import { compareLeaves } from './leaf-comparison.js';
 import { selectUnsaved } from './never-pending.js';
 import { UploadRecordView } from './record-view.js';
-import { missingIn, watermarkOf } from './records.js';
+import { missingIn, type UploadRecords, watermarkOf } from './records.js';
 import type { RemoteState } from './remote-state.js';
 
-/** The delays after a repair that has left documents pending. Denied ones always stay so. */
-const BACKOFF = { initialMs: 10_000, maxMs: 600_000 };
-
-/**
- * The number of missing revisions that are compared again at first, from the newest. The others only
- * follow if the server has one of them, so that documents which stay pending cost little.
- */
-const SAMPLE_REVISIONS = 20;
+/** The delays between two checks of whether a cluster has regained its write quorum. */
+const QUORUM_BACKOFF = { initialMs: 10_000, maxMs: 600_000 };
 
 export interface RecordRepairOptions {
   remoteState: RemoteState;
   pushOptions: ReplicateOptions;
   /** The plugin's options. */
   pluginOptions: Options;
-  /** Is called when a backoff has ended, so that {@link RecordRepair.run} is worth another call. */
+  /** Is called when a cluster may have a quorum again, which {@link RecordRepair.run} checks. */
   onDue: () => void;
   /** Aborts all requests, and ends the backoff. */
   signal: AbortSignal;
@@ -46,12 +39,14 @@ export interface RepairRequest {
   comparesSkipped: boolean;
 }
 
+/** Lives as long as one call of `replicate()` or `sync()`. */
 export class RecordRepair {
   readonly #options: RecordRepairOptions;
   readonly #scope: string;
   #canAdvanceWatermark = true;
+  #hasComparedMissing = false;
   #quorumMisses = 0;
-  #incompleteRuns = 0;
+  #quorumBackoffs = 0;
   /** Set during a backoff. */
   #timer: Timer | undefined;
 
@@ -65,29 +60,22 @@ export class RecordRepair {
    * Call this when the push has caught up. Without anything to repair, it sends no request. Never
    * rejects.
    *
-   * @returns False if documents have stayed pending.
+   * @returns False if documents may have stayed pending.
    */
-  async run(request: RepairRequest): Promise<boolean> {
-    const { log } = this.#options.remoteState.local;
-    const isComplete = await this.#repair(request).catch((error: unknown) => {
+  run(request: RepairRequest): Promise<boolean> {
+    return this.#repair(request).catch((error: unknown) => {
+      const { log } = this.#options.remoteState.local;
       log.warn('Comparing earlier changes failed; they stay pending', error);
       return false;
     });
-    if (isComplete) this.#incompleteRuns = 0;
-    else this.#startBackoff();
-    return isComplete;
   }
 
-  get #isBackingOff(): boolean {
-    return this.#timer !== undefined;
-  }
-
-  /** Returns false if a later run may find more documents on the server. */
   async #repair({ checkpointSeq, pushedSeq, comparesSkipped }: RepairRequest): Promise<boolean> {
     const { remoteState, pushOptions } = this.#options;
     const recordStore = await remoteState.recordStore();
     const state = await recordStore.read();
     if (state.lacksQuorum && !(await this.#hasRegainedQuorum())) return false;
+    await this.#compareMissingOnce(state);
 
     const watermark = watermarkOf(state, this.#scope);
     // PouchDB's own replicator records no denials, but its checkpoint has passed them. What the
@@ -97,17 +85,23 @@ export class RecordRepair {
     const deniedUpToSeq = mayBeLost || hasSince ? 0 : checkpointSeq;
     if (watermark < pushedSeq && (comparesSkipped || !hasSince))
       await this.#compareAfter(watermark, deniedUpToSeq);
-    return this.#compareMissing();
+    // Only the end of a one-shot replication depends on the result, and the list may be long.
+    if (isLive(pushOptions)) return false;
+    const missing = missingIn(await recordStore.read(), this.#scope);
+    return missing.every(({ isDeniedDesignDoc }) => isDeniedDesignDoc);
   }
 
   async #hasRegainedQuorum(): Promise<boolean> {
     const { remoteState, signal } = this.#options;
+    const { local, remote } = remoteState;
     // Just after a 202, a better response would probably come from another node.
-    const isRecent = remoteState.remote.quorumMissCount > this.#quorumMisses;
-    const hasQuorum =
-      !isRecent && !this.#isBackingOff && (await remoteState.resumeIfQuorum(signal));
-    this.#quorumMisses = remoteState.remote.quorumMissCount;
-    return hasQuorum;
+    const isTooEarly = remote.quorumMissCount > this.#quorumMisses || this.#timer !== undefined;
+    const onError = local.log.ignoreFailureOf('Checking the quorum');
+    const hasQuorum = !isTooEarly && (await remoteState.resumeIfQuorum(signal).catch(onError));
+    this.#quorumMisses = remote.quorumMissCount;
+    if (hasQuorum) this.#quorumBackoffs = 0;
+    else this.#startBackoff();
+    return Boolean(hasQuorum);
   }
 
   /** The pull of a one-shot sync may have written changes that the push has not read. */
@@ -131,48 +125,33 @@ export class RecordRepair {
     this.#canAdvanceWatermark = watermarkOf(await recordStore.read(), this.#scope) > from;
   }
 
-  /** Returns false if unsaved work may still be recorded as missing. */
-  async #compareMissing(): Promise<boolean> {
-    const recordStore = await this.#options.remoteState.recordStore();
-    const state = await recordStore.read();
-    if (state.missing.size === 0) return true;
-    if (this.#isBackingOff) return false;
-
-    const recorded = missingIn(state, this.#scope).filter((record) => !record.isDeniedDesignDoc);
-    // Unlike the result of a comparison, a denial is not caused by a stale replica.
-    const doubtful = recorded.filter(({ isDenied }) => !isDenied);
-    const sample = await this.#compareAgain(doubtful.slice(-SAMPLE_REVISIONS));
-    if (sample.missingCount > 0 && sample.presentCount === 0) return false;
-    const others = await this.#compareAgain(doubtful.slice(0, -SAMPLE_REVISIONS));
-    return doubtful.length === recorded.length && sample.missingCount + others.missingCount === 0;
-  }
-
-  /** Records which of these revisions the server has. Only unsaved work is compared and counted. */
-  async #compareAgain(
-    revisions: RevisionRef[],
-  ): Promise<{ presentCount: number; missingCount: number }> {
+  /** A stale replica may have reported revisions as missing. It does not cause a denial. */
+  async #compareMissingOnce(state: UploadRecords): Promise<void> {
+    if (this.#hasComparedMissing) return;
+    this.#hasComparedMissing = true;
     const { remoteState, signal } = this.#options;
     const recordStore = await remoteState.recordStore();
-    const unsaved = await selectUnsaved(remoteState.local, recordStore, revisions);
-    if (unsaved.length === 0) return { presentCount: 0, missingCount: 0 };
+    const doubtful = missingIn(state, this.#scope).filter(
+      ({ isDenied, isDeniedDesignDoc }) => !isDenied && !isDeniedDesignDoc,
+    );
+    const unsaved = await selectUnsaved(remoteState.local, recordStore, doubtful);
+    if (unsaved.length === 0) return;
 
     const rows = unsaved.map(toDocLeaves);
     const diff = await remoteState.remote.createDiff()(rows, signal);
     const unconfirmed = new RevisionSet(unconfirmedLeaves(rows, diff));
-    const present = unsaved.filter((revision) => !unconfirmed.has(revision));
-    await recordStore.record({ present });
-    return { presentCount: present.length, missingCount: unsaved.length - present.length };
+    await recordStore.record({ present: unsaved.filter((revision) => !unconfirmed.has(revision)) });
   }
 
   #startBackoff(): void {
     const { onDue, signal } = this.#options;
-    if (this.#isBackingOff || signal.aborted) return;
-    this.#incompleteRuns += 1;
+    if (this.#timer !== undefined || signal.aborted) return;
     const onTimeout = () => {
       this.#timer = undefined;
       onDue();
     };
-    const delayMs = Math.min(BACKOFF.initialMs * 2 ** (this.#incompleteRuns - 1), BACKOFF.maxMs);
-    this.#timer = startTimeout(onTimeout, delayMs);
+    const { initialMs, maxMs } = QUORUM_BACKOFF;
+    this.#timer = startTimeout(onTimeout, Math.min(initialMs * 2 ** this.#quorumBackoffs, maxMs));
+    this.#quorumBackoffs += 1;
   }
 }

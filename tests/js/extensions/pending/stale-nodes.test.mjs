@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { verify } from '../../../../dist/index.js';
 import { getPouchVariants } from '../../../support/parity.mjs';
 import { faults, StaleNode } from '../../../../tools/servers/fake-couchdb/index.mjs';
-import { waitFor, waitForEvent } from '../../../support/record-events.mjs';
+import { waitForEvent } from '../../../support/record-events.mjs';
 import { makeDocs } from '../../../support/fixtures.mjs';
 import { setupSyncedDevice } from '../../../support/synced-device.mjs';
 import '../../../support/virtual-time.mjs';
@@ -49,8 +49,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     assert.deepEqual(await listPending(), []);
   });
 
-  test(`${variant}: an idle live sync corrects a stale comparison`, TIMEOUT, async (t) => {
-    const { database, db, url, listPending } = await setupSyncedDevice(t, PouchDB);
+  test(`${variant}: a live sync compares missing documents only once`, TIMEOUT, async (t) => {
+    const { couch, database, db, url, listPending } = await setupSyncedDevice(t, PouchDB);
     const laggingNode = new StaleNode(database, 'lagging');
     await db.put({ _id: 'uploaded' });
     await db.sync(url);
@@ -58,14 +58,20 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
     await db.sync(url);
     database.staleNode = laggingNode;
     await verify(db, url);
+    couch.clearLog();
+
     const sync = db.sync(url, LIVE);
     await sleep(60_000);
-    assert.deepEqual(await listPending(), ['uploaded']);
-
-    database.staleNode = null;
-
-    await waitFor(t, async () => (await listPending()).length === 0);
+    await db.put({ _id: 'edit' });
+    await sleep(60_000);
     sync.cancel();
+
+    const diffs = couch.findRequests(/_revs_diff/);
+    assert.equal(diffs.filter(({ bodyJSON }) => 'uploaded' in bodyJSON).length, 1);
+    assert.ok((await listPending()).includes('uploaded'));
+    database.staleNode = null;
+    await db.sync(url);
+    assert.deepEqual(await listPending(), []);
   });
 }
 
