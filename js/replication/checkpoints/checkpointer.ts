@@ -415,8 +415,9 @@ export class Checkpointer {
   }
 
   async #write(scheduled: ScheduledWrite): Promise<void> {
-    const { source, target, restoreDetector, guard, ownCheckpoint } = this.#options;
+    const { source, target, restoreDetector, guard, ownCheckpoint, signal } = this.#options;
     if (scheduled !== this.#scheduled) return;
+    const isFinal = signal.aborted;
     this.#scheduled = undefined;
     this.#lastWriteAt = performance.now();
     const position = this.#position;
@@ -433,6 +434,8 @@ export class Checkpointer {
     const isWritten = await this.#writeStore(this.#targetStore, position, settings);
     await checkQuorum();
     if (!isWritten) return;
+    // As in PouchDB, a push that is cancelled meanwhile leaves the source at its earlier position.
+    if (target.isRemote && signal.aborted && !isFinal) return;
     if (!isSourceFirst) await this.#writeSource(position, settings);
     throwIfAborted(this.#abandon.signal);
     this.#hasAdvanced = true;

@@ -282,6 +282,19 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
     });
   }
 
+  test('by the next push, if one is cancelled while it writes its checkpoint', async (t) => {
+    const { couch, url, db, restore, assertRepairedByPush } = await setup(t, withWasm);
+    await db.replicate.from(url);
+    const push = db.replicate.to(url);
+    const before = () => {
+      restore();
+      push.cancel();
+    };
+    couch.faults.add({ when: CHECKPOINT_WRITE, action: { name: 'restore', before } });
+    await push;
+    await assertRepairedByPush();
+  });
+
   test('by the next push, if one is cancelled while its checkpoint fails', async (t) => {
     const { url, db, interruptCheckpoint, assertRepairedByPush } = await setup(t, withWasm);
     await db.replicate.from(url);
