@@ -10,7 +10,12 @@ import { backUpDatabase } from '../../../support/backup.mjs';
 import { faults } from '../../../../tools/servers/fake-couchdb/index.mjs';
 import { waitForEvent, waitFor } from '../../../support/record-events.mjs';
 import { createLocalDb } from '../../../support/pouchdb.mjs';
-import { setupServer } from '../../../support/fixtures.mjs';
+import { makeReplicatedDoc, makeRev, setupServer } from '../../../support/fixtures.mjs';
+import {
+  assertSameDatabase,
+  takeServerSnapshot,
+  takeSnapshot,
+} from '../../../support/snapshot.mjs';
 import '../../../support/virtual-time.mjs';
 
 const { withWasm, withoutWasm } = getPouchVariants(9);
@@ -223,6 +228,37 @@ for (const [outcome, write] of Object.entries({
   'was denied': async (docs) =>
     docs.map(({ _id, _rev }) => ({ id: _id, rev: _rev, error: true, name: 'forbidden' })),
 })) {
+  for (const [direction, replicate] of Object.entries({
+    pull: (db, url) => db.replicate.from(url),
+    push: (db, url) => db.replicate.to(url),
+    sync: (db, url) => db.sync(url),
+  })) {
+    test(`after a ${direction}, a sync repairs the loss of a revision whose write ${outcome}`, async (t) => {
+      const { database, url } = await setupServer(t);
+      const db = createLocalDb(t, withoutWasm);
+      database.put({ _id: 'earlier' });
+      await db.sync(url);
+      await db.sync(url);
+      const restore = backUpDatabase(database);
+      const { rev } = database.put({ _id: 'note' });
+      replaceNextWrite(db, write);
+      await Promise.allSettled([db.replicate.from(url)]);
+      await assert.rejects(db.get('note'), { status: 404 });
+
+      restore();
+      await replicate(db, url);
+      // The same revision arrives from another database.
+      await db.bulkDocs([{ _id: 'note', _rev: rev }], { new_edits: false });
+
+      // Only a pull that has got past the revision has left a checkpoint that shows the restore.
+      if (outcome === 'was denied' && direction !== 'push')
+        assert.ok((await pendingUploads(db, url)).includes('note'));
+      await db.sync(url);
+      assert.ok(database.docs.has('note'));
+      assert.deepEqual(await pendingUploads(db, url), []);
+    });
+  }
+
   test(`a sync notices the loss of a revision whose write ${outcome} in an earlier pull`, async (t) => {
     const { couch, database, url } = await setupServer(t);
     const db = createLocalDb(t, withoutWasm);
@@ -249,3 +285,88 @@ for (const [outcome, write] of Object.entries({
     assert.deepEqual(await pendingUploads(db, url), []);
   });
 }
+
+test('a pulled revision that both sides have pruned is not taken for a restore', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 3 });
+  const db = createLocalDb(t, withoutWasm);
+  let { rev } = database.put({ _id: 'note' });
+  await db.replicate.from(url);
+  // Together, these edits exceed the default `revs_limit` of 1,000.
+  for (const editCount of [600, 600]) {
+    for (let edit = 0; edit < editCount; edit++) rev = database.put({ _id: 'note', _rev: rev }).rev;
+    await db.replicate.from(url);
+  }
+
+  await db.replicate.from(url, { doc_ids: ['note'] });
+
+  assert.deepEqual(await pendingUploads(db, url), []);
+});
+
+test('a pulled revision that local edits have replaced is not taken for a restore', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 3 });
+  const db = createLocalDb(t, withoutWasm);
+  const { rev } = database.put({ _id: 'note' });
+  await db.replicate.from(url);
+  const revs = [rev];
+  // Together, these edits exceed the default `revs_limit` of 1,000.
+  for (const editCount of [600, 600]) {
+    for (let edit = 0; edit < editCount; edit++) revs.unshift(makeRev(revs.length + 1, 'edit'));
+    await db.bulkDocs([makeReplicatedDoc('note', revs)], { new_edits: false });
+    await db.replicate.to(url);
+  }
+
+  await db.replicate.from(url, { doc_ids: ['note'] });
+
+  assert.deepEqual(await pendingUploads(db, url), []);
+});
+
+test('a sync repairs the loss of an unwritten conflict below a pruned history', async (t) => {
+  const { database, url } = await setupServer(t);
+  const db = createLocalDb(t, withoutWasm);
+  const winner = makeReplicatedDoc('note', [makeRev(9, 'winner')]);
+  await db.bulkDocs([winner], { new_edits: false });
+  await db.sync(url);
+  await db.sync(url);
+  const restore = backUpDatabase(database);
+  const conflict = makeReplicatedDoc('note', [makeRev(2, 'conflict'), makeRev(1, 'root')]);
+  // The backup shares the document's revision tree, so the conflict goes into a new one.
+  database.docs.delete('note');
+  await new withoutWasm(url).bulkDocs([winner, conflict], { new_edits: false });
+  replaceNextWrite(db, () => Promise.reject(new Error('The disk is full')));
+  await assert.rejects(db.replicate.from(url));
+
+  restore();
+  await db.replicate.from(url);
+  // The same revision arrives from another database.
+  await db.bulkDocs([conflict], { new_edits: false });
+
+  await db.sync(url);
+
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  assert.deepEqual(await pendingUploads(db, url), []);
+});
+
+test('a sync repairs the loss of an unwritten revision if a later one was written', async (t) => {
+  const { database, url } = await setupServer(t, { docs: 1 });
+  const db = createLocalDb(t, withoutWasm);
+  await db.sync(url);
+  await db.sync(url);
+  const restore = backUpDatabase(database);
+  const { rev } = database.put({ _id: 'note' });
+  database.put({ _id: 'written' });
+  replaceNextWrite(db, async (docs) => {
+    await db.bulkDocs({ docs: docs.slice(1), new_edits: false });
+    throw new Error('The disk is full');
+  });
+  await assert.rejects(db.replicate.from(url));
+
+  restore();
+  await db.replicate.from(url);
+  // The same revision arrives from another database.
+  await db.bulkDocs([{ _id: 'note', _rev: rev }], { new_edits: false });
+
+  await db.sync(url);
+
+  assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
+  assert.deepEqual(await pendingUploads(db, url), []);
+});
