@@ -4,7 +4,7 @@
 //
 // The first pass may skip large files and echoes. From the end of the feed on, a second pass transfers
 // those, alongside the first. No checkpoint passes a change before that.
-import { isStorageError, throwIfSet } from '../core/errors.js';
+import { throwIfSet } from '../core/errors.js';
 import { BUILTIN_BATCH_SIZE } from '../core/options.js';
 import { RestartRequiredError } from '../core/restarts.js';
 import { isPlainRemote } from '../databases/open.js';
@@ -153,6 +153,11 @@ export class Loop {
     this.#pipeline.pollNow(isNewNetwork);
   }
 
+  /** Gives up a scheduled checkpoint. */
+  discardCheckpoint(): void {
+    this.#checkpointer.discard();
+  }
+
   /** The server may have been restored while a live feed was interrupted. */
   onReconnect(outageError: unknown): void {
     // If no checkpoint can reveal a restore, the feed is read again, as by PouchDB.
@@ -217,14 +222,12 @@ export class Loop {
       await this.#finishBefore(error, batch).catch(
         this.#context.log.ignoreFailureOf('Finishing the earlier changes'),
       );
-      // A checkpoint would fail too, and `idb` may never say so. The next call would wait for it.
-      if (isStorageError(error) && !this.#context.target.isRemote) this.#checkpointer.discard();
       throw error;
     }
     if (!run.hasWritten) return;
     this.#direction.builtinLimits.recordWrite();
     this.#direction.isCareful = false;
-    if (!this.#direction.isCareful) this.#pipeline.speedUp();
+    if (!this.#direction.outageProbe.isBlocked) this.#pipeline.speedUp();
   }
 
   /** Records how far a batch has got. The files before a bad document would otherwise never arrive. */

@@ -250,6 +250,8 @@ export class Replicator {
   /** See `AttemptOptions.classifyError`. */
   async #classifyError(thrown: unknown, attempt: Attempt): Promise<AttemptEnd> {
     const { log } = this.#direction.context;
+    // A checkpoint would fail too, and `idb` may never say so. The next call would wait for it.
+    if (isStorageError(thrown) && !attempt.signal.aborted) this.#loop?.discardCheckpoint();
     if (thrown instanceof RollbackError)
       await this.#handleRollback(thrown, attempt).catch(log.ignoreFailureOf('Recording a restore'));
     const error = await this.#recoverAndExplain(thrown);

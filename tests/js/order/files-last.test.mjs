@@ -643,3 +643,28 @@ test('a file arrives if it precedes a bad document, but no removal or later file
     ['file-a', 'original'],
   );
 });
+
+test('writes no checkpoint after a file has filled the disk', async (t) => {
+  const { url } = await setupServer(t, { docs: [...makeDocs(300), makeFileDoc('z', FILE_BYTES)] });
+  const db = createLocalDb(t, withWasm);
+  await db.info();
+  const { _bulkDocs: bulkDocs, _putLocal: putLocal } = db;
+  let isDiskFull = false;
+  db._bulkDocs = function ({ docs }, options, callback) {
+    isDiskFull ||= docs.some(({ _id }) => _id === 'z');
+    const name = 'QuotaExceededError';
+    if (isDiskFull) callback(Object.assign(new Error(name), { name, status: 500 }));
+    else bulkDocs.call(this, { docs }, options, callback);
+  };
+  const lateCheckpoints = [];
+  db._putLocal = function (doc, ...args) {
+    if (isDiskFull && 'last_seq' in doc) lateCheckpoints.push(doc);
+    putLocal.call(this, doc, ...args);
+  };
+
+  const pull = db.replicate.from(url, { batch_size: 100, fastSync: { filesLast: true } });
+
+  await assert.rejects(pull, { code: 'fast_sync_storage_full' });
+  assert.equal((await db.info()).doc_count, 300);
+  assert.deepEqual(lateCheckpoints, [], 'with `idb`, the next pull would wait for them');
+});
