@@ -219,6 +219,7 @@ export class Loop {
     } catch (error) {
       throwIfAborted(attempt.signal);
       this.#direction.isCareful = true;
+      this.#pipeline.stopReading(error);
       await this.#finishBefore(error, batch).catch(
         this.#context.log.ignoreFailureOf('Finishing the earlier changes'),
       );

@@ -30,6 +30,8 @@ const MAX_TRANSFER_DURATION: Duration = Duration::from_secs(15);
 pub(crate) struct UploadSizer {
     uplink: UplinkEstimator,
     limit: UploadLimit,
+    /// The next request is as large as PouchDB's, within the limit.
+    has_builtin_size: bool,
 }
 
 impl UploadSizer {
@@ -41,6 +43,9 @@ impl UploadSizer {
 
     /// Returns the size that a request with `item_count` items should not exceed.
     pub(crate) fn max_bytes(&self, item_count: usize) -> u64 {
+        if self.has_builtin_size && item_count <= BUILTIN_BATCH_SIZE {
+            return self.limit.bytes();
+        }
         let min_bytes = if self.uplink.is_rate_lower_bound() {
             INITIAL_BYTES
         } else {
@@ -56,10 +61,21 @@ impl UploadSizer {
     pub(crate) fn on_success(&mut self, sample: UploadSample, now: Timestamp) {
         self.uplink.on_success(sample, now);
         self.limit.on_success();
+        self.has_builtin_size = false;
     }
 
     pub(crate) fn on_failure(&mut self, sample: UploadSample, now: Timestamp) {
         self.uplink.on_failure(sample, now);
+        self.has_builtin_size = false;
+    }
+
+    /// Call this if a single item is given up without a response from the server. If only the
+    /// responses are lost, each attempt delivers one request, so the next one starts as PouchDB does.
+    pub(crate) fn on_item_unanswered(&mut self, may_be_oversized: bool) {
+        self.has_builtin_size = true;
+        if !may_be_oversized {
+            self.limit = UploadLimit::default();
+        }
     }
 
     /// Call this if the server may have rejected a request for its size.
@@ -124,6 +140,19 @@ mod tests {
     fn gives_few_documents_more_time_up_to_a_bound() {
         assert_eq!(measured(100, 50_000).max_bytes(2), 165_000);
         assert_eq!(measured(600, 50_000).max_bytes(2), 750_000);
+    }
+
+    #[test]
+    fn sends_one_batch_of_pouchdb_after_an_unanswered_item() {
+        let mut sizer = measured(100, 50_000);
+        sizer.on_oversized(4_000_000, START);
+
+        sizer.on_item_unanswered(true);
+        assert_eq!(sizer.max_bytes(BUILTIN_BATCH_SIZE), SAFE_BYTES);
+        assert_eq!(sizer.max_bytes(BUILTIN_BATCH_SIZE + 1), 50_000);
+
+        sizer.on_item_unanswered(false);
+        assert!(sizer.max_bytes(BUILTIN_BATCH_SIZE) > SAFE_BYTES);
     }
 
     #[test]

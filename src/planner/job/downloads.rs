@@ -26,8 +26,8 @@ const MIN_SHARE_BYTES: u64 = 64_000;
 /// Bounds a request for attachments that are too small to reach its size.
 const MAX_BULK_ATTACHMENT_DOCS: usize = 200;
 
-/// Parallel GETs for documents. Browsers have this many connections to a server.
-const MAX_SINGLE_READS: u32 = 6;
+/// Without `_bulk_get`, PouchDB sends six parallel GETs for every 50 documents of its batch.
+const DOCS_PER_SINGLE_READ: u32 = 8;
 
 /// Downloads with low priority use the platform's connections divided by this number. The others
 /// stay free for the feed, an upload of a file, and edits.
@@ -66,7 +66,7 @@ impl DownloadSelector<'_> {
     fn free_slots(&self, method: Method) -> usize {
         let method_limit = self.limits.concurrency.unwrap_or(match method {
             Method::Attachment => BUILTIN_BATCH_SIZE as u32,
-            Method::ReadSingle => MAX_SINGLE_READS,
+            Method::ReadSingle => self.max_single_reads(),
             _ => DEFAULT_CONCURRENCY,
         });
         let similar_count = self
@@ -81,6 +81,13 @@ impl DownloadSelector<'_> {
         (method_limit as usize)
             .saturating_sub(similar_count)
             .min(total_slots)
+    }
+
+    fn max_single_reads(&self) -> u32 {
+        let settings = self.job.config.kind.read_settings();
+        let batch_size = settings.and_then(|settings| settings.max_docs);
+        let doc_count = batch_size.unwrap_or(0).max(BUILTIN_BATCH_SIZE as u32);
+        (doc_count / DOCS_PER_SINGLE_READ).min(self.limits.connections)
     }
 
     fn has_bandwidth_for(&self, first: &Entry, load: Load) -> bool {

@@ -20,7 +20,7 @@ const MAX_UNDELAYED_FAILURES: u32 = 10;
 /// The same for diffs. They only hold IDs, so a single item is rarely the cause.
 const MAX_UNDELAYED_DIFF_FAILURES: u32 = 2;
 
-/// That delay. It bounds the requests to a server that refuses every item.
+/// That delay. It outlives the job, and so bounds the requests to a server that refuses every item.
 const FAILING_REQUEST_INTERVAL: Duration = Duration::from_secs(3);
 
 /// If no response arrives for this many timeouts, smaller requests will not get one either.
@@ -199,10 +199,11 @@ impl Recovery {
             }
             _ => MAX_UNDELAYED_FAILURES,
         };
-        if is_upload && congestion.consecutive_failures() > max_undelayed {
-            self.delay_until(request.sent_at() + FAILING_REQUEST_INTERVAL);
-        }
+        let keeps_failing = is_upload && congestion.consecutive_failures() > max_undelayed;
         if let Some(throttle) = link.throttle_mut(&job.config.kind) {
+            if keeps_failing {
+                throttle.pause_until(request.sent_at() + FAILING_REQUEST_INTERVAL);
+            }
             if let Some(cause) = throttle_cause(failure) {
                 let is_retry = job.queue[request.pending()[0]].failures > 0;
                 throttle.on_throttled(cause, failure.retry_after, is_retry, now);
@@ -328,6 +329,13 @@ fn fail_item(job: &mut JobState, key: Key, failure: Failure, link: &mut Link) {
     if failure.class == ErrorClass::Timeout {
         link.congestion_mut(&job.config.kind).on_item_timeout();
     }
+    if matches!(
+        failure.class,
+        ErrorClass::Network | ErrorClass::GatewayError
+    ) && let Some(sizer) = link.upload_size_mut(&job.config.kind)
+    {
+        sizer.on_item_unanswered(job.queue[key].bytes >= MIN_OVERSIZED_BYTES);
+    }
     job.queue.abandon(key.item);
     job.commands.push_back(Command::FailItem(key.item));
 }
@@ -340,6 +348,12 @@ fn split(
     now: Timestamp,
 ) {
     job.queue.split(request.pending());
+    // The parts are repeats already.
+    if failure.class.is_transient() {
+        for &key in request.pending() {
+            job.queue.requeue(key, 1);
+        }
+    }
     link.congestion_mut(&job.config.kind).degrade();
     let is_small = if request.method().is_read() {
         request.item_count() < MIN_OVERSIZED_DOCS

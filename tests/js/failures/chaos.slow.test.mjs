@@ -51,6 +51,12 @@ const SEEDS_BY_SITUATION = {
   'a restore with downtime meets slow local writes': 166,
   'maintenance begins before a new device has identified the server': 101,
   'one call renames a file after only the plugin has caught up': 82,
+  'a gateway that fails all uploads while photos wait': 512,
+  'uploads of photos whose responses are lost': 577,
+  'a rate limit for `_bulk_get` alone': 1073,
+  'diffs that keep breaking, without `retry`': 1524,
+  'a refused note behind photos': 1544,
+  'a captive portal for the uploads of a plain push': 1662,
 };
 
 for (const [situation, seed] of Object.entries(SEEDS_BY_SITUATION)) {
