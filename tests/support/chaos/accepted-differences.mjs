@@ -6,10 +6,8 @@ import { hasServerFilter } from './scenario.mjs';
 
 /** The default of the `stallTimeout` option. */
 const STALL_TIMEOUT_MS = 20_000;
-/** Two tries and a probe for each of five sizes, down to one document. */
-const EXTRA_REQUESTS_PER_FAILED_CALL = 15;
-/** A checkpoint, a diff, and two uploads with a probe after each. */
-const REQUESTS_PER_ATTEMPT = 6;
+/** For each direction, two more tries, and a probe or a try on a new connection. */
+const EXTRA_REQUESTS_PER_FAILED_CALL = 6;
 /** Raises the limit to three times PouchDB's bytes, for three tries. */
 const EXTRA_BYTES_FACTOR = 1;
 /** The status counts the pending uploads when a push starts, is under way, and has caught up. */
@@ -62,14 +60,6 @@ export const ACCEPTED_DIFFERENCES = [
     },
   },
   {
-    difference: 'After a 429 for `_bulk_get`, documents are fetched with few parallel requests',
-    reason: 'The server has asked for less. PouchDB requests a whole batch at once',
-    respects: ['last-document-later'],
-    getAllowance: ({ scenario: { steps } }) =>
-      steps.find(({ fault, endpoint }) => fault === 'tooManyRequests' && endpoint === '_bulk_get')
-        ?.durationMs ?? 0,
-  },
-  {
     difference:
       'A request that gets no response within `stallTimeout` and `timeout` is sent again, and can fail a replication without `retry`',
     reason: 'It looks like a dead connection, on which PouchDB waits forever',
@@ -80,29 +70,11 @@ export const ACCEPTED_DIFFERENCES = [
     difference: 'Without `retry`, a call repeats or divides a failed request before it fails',
     reason:
       "Most failures affect a single request, and the plugin's parallel requests may have caused one",
-    respects: ['more-requests', 'more-failed-requests', 'uploads-more', 'downloads-more'],
+    respects: ['more-requests', 'more-failed-requests', 'uploads-more'],
     getAllowance({ respect, plugin, builtin }) {
       if (builtin.failedCalls === 0) return 0;
-      if (respect in BACKLOG_MEASURES)
-        return builtin[BACKLOG_MEASURES[respect]] * EXTRA_BYTES_FACTOR;
+      if (respect === 'uploads-more') return builtin.uploadedBytes * EXTRA_BYTES_FACTOR;
       return plugin.failedCalls * EXTRA_REQUESTS_PER_FAILED_CALL;
-    },
-  },
-  {
-    difference:
-      'While large uploads keep failing, there are more attempts. If only their responses are lost, each delivers fewer documents',
-    reason:
-      'PouchDB sends up to 100 documents at once, whatever their size, so its attempts take longer',
-    respects: ['more-requests', 'more-failed-requests', 'last-document-later'],
-    getAllowance({ scenario: { steps, deployment }, respect, plugin, builtin }) {
-      const failure = steps.find(failsUploads);
-      if (!failure) return 0;
-      const { maxBackoffMs } = steps.findLast(({ type }) => type === 'replicate');
-      const deliversDocuments = failure.fault === 'resetAfter' && steps.some(hasPhoto);
-      if (respect === 'last-document-later') return deliversDocuments ? failure.durationMs : 0;
-      const savedMs = (builtin.uploadedBytes - plugin.uploadedBytes) / deployment.bytesPerMs;
-      const extraMs = deliversDocuments ? failure.durationMs : Math.max(0, savedMs);
-      return (extraMs / maxBackoffMs) * REQUESTS_PER_ATTEMPT;
     },
   },
   {
@@ -155,12 +127,6 @@ export const ACCEPTED_DIFFERENCES = [
     },
   },
 ];
-
-/** @param {any} step */
-function failsUploads({ type, endpoint = '_bulk_docs', direction }) {
-  if (type === 'refuseDocuments') return direction === 'push';
-  return type === 'failRequests' && endpoint === '_bulk_docs';
-}
 
 /** @param {any} scenario */
 function holdsBeyondTimeout({ apps: [app], steps }) {
