@@ -29,8 +29,15 @@ export interface DiffHints {
   isRetry?: boolean;
   /** For a push from a local database to a server, the revisions that have just come from there. */
   pulls?: Pick<RevisionSet, 'has'> | undefined;
+  /** Resolves once `pulls` is emptied if the server was restored since. */
+  checkPulls?: (() => Promise<void>) | undefined;
   /** Resolves with the revisions that were written ahead of the feed. */
   writtenAhead?: Promise<RevisionSet>;
+}
+
+/** Fewer echoes in a page do not delay an edit enough to be skipped. */
+export function minEchoesOf(options: TransferContext['options']): number {
+  return builtinReadSize(options.batch_size) / 2;
 }
 
 export class DiffShortcuts {
@@ -53,7 +60,8 @@ export class DiffShortcuts {
 
   /** Call this at the end of the feed, when all changes but the echoes have been compared. */
   markCaughtUp(): void {
-    this.#hints = { pulls: this.#hints.pulls, hasRunBefore: true };
+    const { pulls, checkPulls } = this.#hints;
+    this.#hints = { pulls, checkPulls, hasRunBefore: true };
   }
 
   /** Call this if revisions up to a local sequence may have been sent before their own changes. */
@@ -62,12 +70,13 @@ export class DiffShortcuts {
   }
 
   /** Returns the changes that were pulled from the target, if there are enough to delay an edit. */
-  findEchoes(changes: Change[]): Change[] {
-    const { pulls, isRetry } = this.#hints;
-    const fullCount = builtinReadSize(this.#context.options.batch_size);
-    if (!pulls || isRetry || changes.length < fullCount) return [];
+  async findEchoes(changes: Change[]): Promise<Change[]> {
+    const { pulls, checkPulls, isRetry } = this.#hints;
+    const { options } = this.#context;
+    if (!pulls || isRetry || changes.length < builtinReadSize(options.batch_size)) return [];
+    await checkPulls?.();
     const echoes = changes.filter(({ leaves }) => leaves.every((leaf) => pulls.has(leaf)));
-    return echoes.length >= fullCount / 2 ? echoes : [];
+    return echoes.length >= minEchoesOf(options) ? echoes : [];
   }
 
   async diff(changes: Change[], signal: AbortSignal): Promise<DiffResult> {

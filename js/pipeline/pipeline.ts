@@ -237,11 +237,10 @@ export class Pipeline {
       while (this.#isQueueFull(isCaughtUp) && !this.#signal.aborted)
         await this.#consumed.wait(this.#signal);
       if (this.#signal.aborted || this.#failure) return;
-      const listed = await this.#reader.next();
+      const { echoes, ...page } = await this.#selectRelevant(await this.#reader.next());
       this.#hasWaitingEdits = false;
       throwIfAborted(this.#signal);
       if (this.#failure) return;
-      const { echoes, ...page } = this.#selectRelevant(listed);
       const earlierBatches = isCaughtUp ? this.#waitForBatchesWith(page.changes) : undefined;
       this.#changeCount += page.changes.length;
       for (const [index, part] of this.#divide(page).entries())
@@ -302,11 +301,11 @@ export class Pipeline {
   }
 
   /** Removes superseded changes, and takes out the echoes. */
-  #selectRelevant(page: FeedPage): ChangesPage & { echoes: Change[] } {
+  async #selectRelevant(page: FeedPage): Promise<ChangesPage & { echoes: Change[] }> {
     const listed = page.changes.map(toChange);
     if (this.#context.source.isRemote) return { ...page, changes: listed, echoes: [] };
     const changes = withoutSuperseded(listed);
-    const echoes = new Set(this.#shortcuts.findEchoes(changes));
+    const echoes = new Set(await this.#shortcuts.findEchoes(changes));
     const others = echoes.size > 0 ? changes.filter((change) => !echoes.has(change)) : changes;
     return { ...page, changes: others, echoes: Array.from(echoes) };
   }

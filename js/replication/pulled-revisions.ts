@@ -3,6 +3,7 @@
 // every echo is compared, because the server may have lost it. So hashes do, and nothing is stored.
 import type { TransferContext } from '../pipeline/context.js';
 import type { Hooks } from '../pipeline/hooks.js';
+import { type CheckpointDoc, findSharedSeq, isEarlier } from '../protocol/checkpoint.js';
 import { otherLeavesOfConflicts } from '../protocol/diff-result.js';
 import { hashRevision, leavesOfAll, revisionOf } from '../protocol/revisions.js';
 import type { RevisionRef } from '../protocol/types.js';
@@ -19,6 +20,8 @@ const MAX_PAIRS = 50;
 const instancesByKey = new Map<string, PulledRevisions>();
 
 export class PulledRevisions {
+  /** The replication ID of the latest pull. */
+  checkpointId: string | undefined;
   readonly #key: string;
   /** The oldest first. */
   readonly #hashes = new Set<number>();
@@ -61,6 +64,24 @@ export class PulledRevisions {
   /** Call this if the server may have been restored. A push then compares its changes in order. */
   clear(): void {
     this.#hashes.clear();
+  }
+
+  /**
+   * Forgets the revisions unless the server still has the checkpoint of their pull. An edit may
+   * depend on one that it has lost, and a first push has no checkpoint to show that. Never rejects.
+   */
+  async clearIfRestored({ local, remote }: ServerPair): Promise<void> {
+    const id = this.checkpointId;
+    if (id === undefined) return this.clear();
+    try {
+      // In this order, because a running pull writes the server's document first.
+      const localDoc: CheckpointDoc = await local.getCheckpoint(id);
+      const sharedSeq = findSharedSeq(await remote.getCheckpoint(id), localDoc);
+      if (isEarlier({ last_seq: sharedSeq ?? 0 }, localDoc)) this.clear();
+    } catch (error) {
+      local.log.debug("Reading the pull's checkpoints failed", error);
+      this.clear();
+    }
   }
 
   #add(revisions: RevisionRef[]): void {

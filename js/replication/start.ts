@@ -15,6 +15,7 @@ import type { LocalDatabase } from '../databases/local/local-database.js';
 import { serverOf } from '../databases/open.js';
 import { queryChanges } from '../databases/pouch/pouch-source.js';
 import type { TransferContext } from '../pipeline/context.js';
+import { minEchoesOf } from '../pipeline/diff-shortcuts.js';
 import type { StartWait } from '../pipeline/hooks.js';
 import { Pipeline } from '../pipeline/pipeline.js';
 import { SkippedChanges } from '../pipeline/skipped-changes.js';
@@ -93,6 +94,7 @@ export class Startup {
   #running: RunningPipeline | undefined;
   #replicationId: string | undefined;
   #startWait: StartWait | undefined;
+  #pullCheck: Promise<void> | undefined;
 
   constructor({ direction, attempt, onReconnect }: StartupOptions) {
     this.#attempt = attempt;
@@ -315,9 +317,21 @@ export class Startup {
 
   /** Reads the checkpoints, and waits if an extension has asked for that. */
   async #findStart(replicationId: string, actualId: Promise<string>): Promise<Checkpoints> {
+    const { isPush, pulled } = this.#direction;
+    if (isPush) void this.#checkPull();
+    else if (pulled) pulled.checkpointId = replicationId;
     const checkpoints = await this.#readCheckpoints(replicationId, actualId);
     const haveAdvanced = await this.#startWait?.finished;
     return haveAdvanced ? this.#readCheckpoints(replicationId, actualId) : checkpoints;
+  }
+
+  /** Compares the checkpoints of an earlier pull, once, if edits could pass its revisions. */
+  #checkPull(): Promise<void> {
+    const { pair, pulled } = this.#direction;
+    const minEchoes = this.#attempt.isRetry ? Infinity : minEchoesOf(this.#context.options);
+    this.#pullCheck ??=
+      pair && pulled && pulled.size >= minEchoes ? pulled.clearIfRestored(pair) : Promise.resolve();
+    return this.#pullCheck;
   }
 
   #createCheckpointer(replicationId: string): Checkpointer {
@@ -423,6 +437,7 @@ export class Startup {
         hasRunBefore,
         isRetry: this.#attempt.isRetry,
         pulls: isPush ? pulled : undefined,
+        checkPulls: () => this.#checkPull(),
         writtenAhead: this.#writtenAhead,
       },
       skipped: this.#skipped,

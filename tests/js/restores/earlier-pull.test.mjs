@@ -197,8 +197,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 }
 
 describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }, () => {
-  test('by the push that uploads an edit', async (t) => {
-    const { couch, url, db, lostId, restore } = await setup(t, withWasm);
+  test('before an edit is uploaded, which may depend on the note', async (t) => {
+    const { couch, url, db, restore } = await setup(t, withWasm);
     await db.replicate.from(url);
     await db.put({ _id: 'mine' });
     restore();
@@ -206,8 +206,34 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
     await db.replicate.to(url);
 
     const uploads = couch.findRequests(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs);
-    assert.deepEqual(uploads.map(({ _id }) => _id).sort(), ['mine', lostId]);
+    assert.deepEqual(
+      uploads.map(({ _id }) => _id === 'mine'),
+      [false, true],
+    );
   });
+
+  for (const hasPushed of [false, true]) {
+    for (const checkpoint of [undefined, false, 'source', 'target']) {
+      test(`before a sync uploads an edit, with ${JSON.stringify({ hasPushed, checkpoint })}`, async (t) => {
+        const { couch, database, backup, url, db, lostId, restore } = await setup(t, withWasm);
+        if (hasPushed) {
+          await db.put({ _id: 'earlier' });
+          await db.replicate.to(url);
+          backup.localDocs = structuredClone(database.localDocs);
+        }
+        await db.replicate.from(url, { checkpoint });
+        await db.put({ _id: 'mine' });
+        restore();
+        couch.clearLog();
+
+        await db.sync(url);
+
+        const uploads = couch.findRequests(/_bulk_docs/).flatMap(({ bodyJSON }) => bodyJSON.docs);
+        const ids = new Set(uploads.map(({ _id }) => _id));
+        assert.deepEqual([...ids], [lostId, 'mine']);
+      });
+    }
+  }
 
   test("if the backup has the push's checkpoint, and an earlier one of the pull", async (t) => {
     const { couch, database, backup, url, db, restore, ...scene } = await setup(t, withWasm);
