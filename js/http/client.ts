@@ -6,7 +6,7 @@ import { startTimeout } from '../platform/timers.js';
 import { createAbortController, onAbort, whenSettled } from '../util/async.js';
 import { CutoffError, streamText } from './body.js';
 import { BufferedResponse } from './buffered-response.js';
-import { canCheckConnections, withConnectionCheck } from './connection-check.js';
+import { closeDeadConnections } from './connection-check.js';
 import { Deadline } from './deadline.js';
 import type { Liveness } from './liveness.js';
 import { LockoutGuard } from './lockout-guard.js';
@@ -41,13 +41,11 @@ export class HttpClient {
   #requestController = createAbortController();
   /** Aborts later than `#requestController`, so that the final checkpoint can be written. */
   #checkpointController = createAbortController();
-  /** The network has changed, and no request has been sent since. */
-  #needsProbe = false;
   /** Resolves when the latest upload has ended. */
   #latestUpload = Promise.resolve();
 
   constructor(options: HttpClientOptions) {
-    const { transport, liveness } = options;
+    const { liveness } = options;
     const { stallTimeoutMs } = liveness;
     this.liveness = liveness;
     this.#options = options;
@@ -57,10 +55,9 @@ export class HttpClient {
     // A request passes these steps from the last to the first.
     let send: Send = (url, init) => this.#transmit(url, init);
     send = withSlotRevocation(send, stallTimeoutMs);
-    if (transport.usesGlobalFetch) send = withConnectionCheck(send, liveness);
     send = withLiveness(send, liveness);
-    send = withLockoutGuard(send, this.#lockoutGuard, liveness);
-    this.#sendThroughSteps = withWaitForStart(send, liveness);
+    send = withLockoutGuard(send, this.#lockoutGuard, liveness, () => this.#checkConnections());
+    this.#sendThroughSteps = withWaitForStart(send, liveness, this.#lockoutGuard);
   }
 
   /** Aborts when the client is closed or its connections are reset. */
@@ -131,7 +128,6 @@ export class HttpClient {
     this.#requestController.abort();
     this.#checkpointController.abort();
     this.#lockoutGuard.requireLogin();
-    this.#needsProbe = this.#options.transport.usesGlobalFetch;
     this.#requestController = createAbortController();
     this.#checkpointController = createAbortController();
   }
@@ -148,16 +144,19 @@ export class HttpClient {
     for (const [name, value] of Object.entries(settings.headers ?? {})) {
       init.headers.set(name, value);
     }
-    if (this.#needsProbe) {
-      this.#needsProbe = false;
-      if (!canCheckConnections(url, init)) await deadline.suspendDuring(this.liveness.probe());
-    }
     const { signal } = deadline;
     onAbort(signal, () => {
       if (deadline.hasTimedOut) this.liveness.markConnectionsStale();
     });
     const context = contextOf(url, init);
     return this.#sendThroughSteps(url, { ...init, settings, signal, deadline, context });
+  }
+
+  #checkConnections(): Promise<void> | undefined {
+    const { liveness, signal } = this;
+    if (liveness.hasStaleConnections && this.#options.transport.usesGlobalFetch && !signal.aborted)
+      liveness.recordConnectionCheck(closeDeadConnections(liveness, this.#lockoutGuard), signal);
+    return liveness.connectionCheck;
   }
 
   async #transmit(

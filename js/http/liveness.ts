@@ -9,15 +9,16 @@ import { onAbort, resolveWithin, sleep, whenSettled } from '../util/async.js';
 import { getProperty } from '../util/guards.js';
 import { originOf } from '../util/url.js';
 import { hasQueueMovedSince } from './deadline.js';
-import { responseStatusOf } from './error-classes.js';
+import { isTimeout, responseStatusOf } from './error-classes.js';
 import { closeIdleConnections } from './node-agent.js';
 import type { RequestFailures } from './request-failures.js';
+import type { RequestSettings } from './types.js';
 
 /** The server is probed once it has been silent for this share of the `stallTimeout` option. */
-const SILENCE_SHARE = 0.8;
+export const SILENCE_SHARE = 0.8;
 
 /** The time for that probe's response, so that an outage is reported within `stallTimeout`. */
-const PROBE_SHARE = 0.15;
+export const PROBE_SHARE = 0.15;
 
 /**
  * How long a server may take to start, as a multiple of the `stallTimeout` option. By default that
@@ -34,7 +35,7 @@ export type Health = 'responding' | 'refusing' | 'down';
 export interface LivenessOptions {
   databaseUrl: string;
   /** Sends one small request, and throws if the server is down. The plain route has none. */
-  sendProbe?: () => Promise<Health>;
+  sendProbe?: (settings?: RequestSettings) => Promise<Health>;
   stallTimeoutMs?: number;
   log: Log;
 }
@@ -185,6 +186,18 @@ export class Liveness {
       this.#runningProbe = undefined;
     });
     return this.#runningProbe;
+  }
+
+  /** Sends a probe at once. After `timeoutMs` it is aborted, which closes its connection. */
+  async probeConnection(timeoutMs: number): Promise<'ended' | 'timedOut'> {
+    const { sendProbe, log } = this.#options;
+    try {
+      await sendProbe?.({ isConnectionProbe: true, timeoutMs });
+    } catch (error) {
+      log.debug('The probe of a connection has failed', error);
+      if (isTimeout(error)) return 'timedOut';
+    }
+    return 'ended';
   }
 
   /** Sends a probe, and returns false if the server is down or refuses it. */

@@ -6,8 +6,17 @@ import type { Liveness } from './liveness.js';
 import type { LockoutGuard } from './lockout-guard.js';
 import { createHeadersLike, type Send } from './types.js';
 
-/** Sends a request once the guard allows it, and tells the guard about its credentials. */
-export function withLockoutGuard(send: Send, guard: LockoutGuard, liveness: Liveness): Send {
+/**
+ * Sends a request once the guard allows it, and tells the guard about its credentials.
+ *
+ * @param checkConnections - Returns the running check of the connections, after starting a due one.
+ */
+export function withLockoutGuard(
+  send: Send,
+  guard: LockoutGuard,
+  liveness: Liveness,
+  checkConnections: () => Promise<void> | undefined,
+): Send {
   const { databaseUrl } = liveness;
   const sendAndRecord: Send = async (url, init) => {
     guard.assertNotRejected();
@@ -26,14 +35,21 @@ export function withLockoutGuard(send: Send, guard: LockoutGuard, liveness: Live
 
   return async (url, init) => {
     const { deadline, context, signal } = init;
+    // A probe stands in for a request that has a slot.
+    const mayWait = !init.settings.isConnectionProbe;
     // Like PouchDB, request single documents and attachments without a limit. Below the database,
     // the paths of all other endpoints have a segment that starts with an underscore.
     const needsSlot = !guard.isAccepted || url.replace(databaseUrl, '/').includes('/_');
-    const slot = needsSlot ? await deadline.suspendDuring(guard.acquire(signal)) : undefined;
+    const slot =
+      mayWait && needsSlot ? await deadline.suspendDuring(guard.acquire(signal)) : undefined;
     try {
       // Nothing may be awaited between this loop and sending. Another request could start a check
       // in the meantime, and this one would then be sent over a connection that may be dead.
-      while (liveness.connectionCheck) await deadline.suspendDuring(liveness.connectionCheck);
+      while (mayWait && !signal.aborted) {
+        const check = checkConnections();
+        if (!check) break;
+        await deadline.suspendDuring(check);
+      }
       const response = await sendAndRecord(url, init);
       // A gateway may serve the root to everyone, or to no one.
       const isFromDatabase = url.startsWith(databaseUrl);

@@ -22,6 +22,8 @@ export interface RequestSettings {
   deadline?: Deadline;
   /** The replication can continue without this request, so its failure is not an outage. */
   isOptional?: boolean;
+  /** The request tests a connection, so it waits for no other, and `timeoutMs` always applies. */
+  isConnectionProbe?: boolean;
   /** The request downloads attachments, so later ones may be queued behind it. See deadline.ts. */
   isAttachment?: boolean;
   /** The request writes documents. */

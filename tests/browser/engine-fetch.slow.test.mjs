@@ -57,7 +57,7 @@ function holdDocumentRequest(couch) {
 
 /**
  * Starts a slow probe, and waits for its first try. A push to another database times out, which
- * makes the next GET to the server a probe. Unlike the `online` event, that restarts no pull.
+ * makes a probe precede its next request. Unlike the `online` event, that restarts no pull.
  *
  * @param {Tab} tab
  * @param {FakeCouchDB} couch

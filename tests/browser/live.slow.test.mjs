@@ -373,15 +373,17 @@ inEachBrowser((browser) => {
       const isShortRequest = (request) =>
         request.method !== 'OPTIONS' && !request.url.includes('longpoll');
       couch.faults.add({ when: isShortRequest, times: Infinity, action: faults.delay(2_200) });
-      const countPolls = () => couch.countRequests(/^GET .*_changes(?!.*longpoll)/);
-      const pollsBefore = countPolls();
+      couch.clearLog();
 
       await tab.dispatchOnlineEvent();
       database.bulkDocs(makeDocs(1));
       await tab.waitForDocCount('plugin', 1);
 
-      const tries = countPolls() - pollsBefore;
-      assert.ok(tries <= 4, `the request was sent ${tries} times`);
+      const requests = couch.log.filter(isShortRequest);
+      const count = (path) => requests.filter((request) => request.path === path).length;
+      // A new attempt reads the same URL as the three probes.
+      assert.ok(count('/db/') <= 4, `the database was asked ${count('/db/')} times`);
+      assert.equal(count('/db/_changes'), 1);
     },
   );
 });

@@ -108,27 +108,47 @@ test(
   },
 );
 
-test('neither aborts nor repeats a request while a host starts', TEST_OPTIONS, async (t) => {
+test('replaces dead connections after one timeout', TEST_OPTIONS, async (t) => {
   const { couch, url } = await setupServer(t, { docs: 5 });
-  const signals = [];
-  const hold = HOSTS['holds all requests until it has started']();
-  const before = (entry, signal) => {
-    signals.push(signal);
-    return hold(entry, signal);
-  };
-  couch.faults.add({ when: {}, times: Infinity, action: { name: 'asleep', before } });
+  const fault = couch.faults.add({ when: {}, times: Infinity, action: faults.hang() });
   const db = createLocalDb(t, withWasm);
-  const pull = db.replicate.from(url);
+  const sync = db.sync(url);
   await sleep(1_000);
-  const requestCount = signals.length;
+  fault.remove();
 
-  await sleep(START_DURATION_MS - 2_000);
+  await sleep(21_000);
 
-  assert.equal(signals.length, requestCount);
-  assert.ok(signals.every(({ aborted }) => !aborted));
-  assert.equal(pull.fastSync.status.state, 'offline');
-  assert.equal((await pull).docs_written, 5);
+  assert.equal((await db.info()).doc_count, 5);
+  await sync;
 });
+
+test(
+  'keeps its requests open while a host starts, and only adds probes',
+  TEST_OPTIONS,
+  async (t) => {
+    const { couch, url } = await setupServer(t, { docs: 5 });
+    const signals = [];
+    const hold = HOSTS['holds all requests until it has started']();
+    const before = (entry, signal) => {
+      signals.push(signal);
+      return hold(entry, signal);
+    };
+    couch.faults.add({ when: {}, times: Infinity, action: { name: 'asleep', before } });
+    const db = createLocalDb(t, withWasm);
+    const pull = db.replicate.from(url);
+    await sleep(1_000);
+    const requestCount = signals.length;
+
+    await sleep(START_DURATION_MS - 2_000);
+
+    assert.ok(signals.slice(0, requestCount).every(({ aborted }) => !aborted));
+    const probes = couch.log.slice(requestCount).map(({ method, path }) => `${method} ${path}`);
+    assert.deepEqual(new Set(probes), new Set(['GET /db/']));
+    assert.ok(probes.length <= 8, `${probes.length} probes`);
+    assert.equal(pull.fastSync.status.state, 'offline');
+    assert.equal((await pull).docs_written, 5);
+  },
+);
 
 test('a live push without `retry` outlasts a host that falls asleep', TEST_OPTIONS, async (t) => {
   const { couch, database, url } = await setupServer(t);

@@ -20,8 +20,6 @@ const { withWasm } = getPouchVariants(9);
 const TIMEOUT = { timeout: 30_000 };
 /** Longest virtual time that a change may take to reach the other database. */
 const MAX_SYNC_DELAY_MS = 30_000;
-/** How long requests stay open if the server has never responded, because it may be starting. */
-const MAX_START_MS = 300_000;
 
 /**
  * Starts a server, and a live sync that connects to it through a fault proxy.
@@ -46,9 +44,8 @@ async function startSyncThroughProxy(t, remoteOptions) {
  * @param {PouchDB.Database} db
  * @param {import('../../../tools/servers/fake-couchdb/database.mjs').Database} database
  * @param {string} idPrefix
- * @param {number} [maxDelayMs]
  */
-async function assertSyncsInTime(t, db, database, idPrefix, maxDelayMs = MAX_SYNC_DELAY_MS) {
+async function assertSyncsInTime(t, db, database, idPrefix) {
   const serverDocId = `${idPrefix}-server`;
   const localDocId = `${idPrefix}-local`;
   const isPushed = () => database.docs.has(localDocId);
@@ -60,7 +57,7 @@ async function assertSyncsInTime(t, db, database, idPrefix, maxDelayMs = MAX_SYN
   await waitFor(t, () => isPushed() && isPulled());
   const elapsedMs = performance.now() - startedAt;
 
-  assert.ok(elapsedMs <= maxDelayMs, `took ${elapsedMs} ms`);
+  assert.ok(elapsedMs <= MAX_SYNC_DELAY_MS, `took ${elapsedMs} ms`);
 }
 
 /**
@@ -106,9 +103,6 @@ const SYNC_STEPS = {
   'writing a checkpoint': /PUT .*_local/,
 };
 
-/** These steps start before any response has arrived. */
-const FIRST_STEPS = ['reading the database info', 'reading changes'];
-
 for (const [step, requestPattern] of Object.entries(SYNC_STEPS)) {
   for (const stalledPart of ['request', 'response']) {
     test(`recovers if the ${stalledPart} stalls while ${step}`, TIMEOUT, async (t) => {
@@ -123,8 +117,7 @@ for (const [step, requestPattern] of Object.entries(SYNC_STEPS)) {
         return undefined;
       };
 
-      const startMs = stalledPart === 'request' && FIRST_STEPS.includes(step) ? MAX_START_MS : 0;
-      await assertSyncsInTime(t, db, database, 'first', startMs + MAX_SYNC_DELAY_MS);
+      await assertSyncsInTime(t, db, database, 'first');
       await waitFor(t, () => hasStalled);
       await assertSyncsInTime(t, db, database, 'second');
 

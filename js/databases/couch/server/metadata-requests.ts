@@ -53,10 +53,11 @@ export class MetadataRequests {
   }
 
   /** @throws if there is no response. */
-  async sendProbe(): Promise<Health> {
+  async sendProbe(settings: RequestSettings = {}): Promise<Health> {
     const { baseUrl } = this.#options.endpoint;
     const url = this.#probeUrl ?? baseUrl;
-    const { status } = await this.#get(url, { operation: 'Checking the server', isOptional: true });
+    const operation = 'Checking the server';
+    const { status } = await this.#get(url, { ...settings, operation, isOptional: true });
     if (status >= 500) return 'down';
     const isAbsentCheckpoint = status === 404 && url !== baseUrl;
     // A rate limit lets other requests pass.

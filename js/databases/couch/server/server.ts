@@ -93,7 +93,7 @@ export abstract class Server extends BaseRemoteDatabase {
       nodeFetch,
       pluginOptions.transparentFetch,
     );
-    const sendProbe = () => this.metadata.sendProbe();
+    const sendProbe = (settings?: RequestSettings) => this.metadata.sendProbe(settings);
     const stallTimeoutMs = pluginOptions.stallTimeout;
     this.liveness = new Liveness({ databaseUrl: baseUrl, sendProbe, stallTimeoutMs, log });
     const client = new HttpClient({
