@@ -348,8 +348,8 @@ fn split(
     now: Timestamp,
 ) {
     job.queue.split(request.pending());
-    // The parts are repeats already.
-    if failure.class.is_transient() {
+    // The parts are repeats already. An upload that the server refuses has only one further try.
+    if failure.class.is_transient() && failure.class != ErrorClass::ServerError {
         for &key in request.pending() {
             job.queue.requeue(key, 1);
         }
