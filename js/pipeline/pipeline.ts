@@ -80,8 +80,11 @@ export interface PipelineOptions {
   isLowPriority?: boolean;
   /** Batches have PouchDB's size and are not prepared in advance, until {@link Pipeline.speedUp}. */
   isCareful?: boolean;
+  /** Its `login` fails with the feed. */
   feed?: FeedControls;
   checkFeed?: DownloaderOptions['checkFeed'];
+  /** Is called for each batch once its downloads, if it has any, are queued. */
+  onPrefetch?: () => void;
   /** Stops all work. The pipeline holds connections and WebAssembly memory until it aborts. */
   signal: AbortSignal;
 }
@@ -194,6 +197,7 @@ export class Pipeline {
   /** Makes {@link nextBatch} throw `error` after the batches that are already prepared. */
   stopReading(error: unknown): void {
     this.#failure ??= { error };
+    this.#options.feed?.login?.fail(error);
     this.#produced.notifyAll();
   }
 
@@ -349,7 +353,7 @@ export class Pipeline {
       if (changes.length > BUILTIN_BATCH_SIZE) await yieldToEventLoop();
       return this.#enqueueMissing(changes, await diff);
     });
-    this.#lastEnqueue = whenSettled(fetchJob);
+    this.#lastEnqueue = whenSettled(fetchJob).then(this.#options.onPrefetch);
 
     const finished = createDeferred();
     const entry = { ids: new Set(changes.map(({ id }) => id)), finished: finished.promise };

@@ -17,6 +17,14 @@ export function seqNumber(seq: Seq | undefined): number {
   return isString(prefix) ? parseInt(prefix, 10) : NaN;
 }
 
+/**
+ * Whether a sequence has the format of CouchDB 2 and later: a number, and a compressed Erlang term in
+ * base64 (`pack_seqs` in fabric_view_changes).
+ */
+export function isCouchDBSeq(seq: Seq): boolean {
+  return isString(seq) && /^\d+-g1AAA/.test(seq);
+}
+
 /** Whether a value of the `since` option means "the current end of the feed". */
 export function isRelativeSeq(seq: Seq | undefined): boolean {
   return seq === 'now' || seq === 'latest';

@@ -5,15 +5,16 @@
 // once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
 // wrong, that pipeline is discarded. An attempt that an extension makes wait does not guess.
 //
-// With a password, only one request is sent until it has succeeded.
-import { hasStatus } from '../core/errors.js';
+// With a password, only one request is sent until it has succeeded. If possible, that is the feed.
+import { hasStatus, isLockout } from '../core/errors.js';
 import { RestartRequiredError } from '../core/restarts.js';
-import type { Interruption } from '../databases/common/changes-reader.js';
+import { FeedLogin, type Interruption } from '../databases/common/changes-reader.js';
 import type { Server } from '../databases/couch/server/server.js';
 import { type CachedServer, loadCachedServer } from '../databases/local/known-servers.js';
 import type { LocalDatabase } from '../databases/local/local-database.js';
 import { serverOf } from '../databases/open.js';
 import { queryChanges } from '../databases/pouch/pouch-source.js';
+import { mayBeOutage } from '../http/error-classes.js';
 import type { TransferContext } from '../pipeline/context.js';
 import { minEchoesOf } from '../pipeline/diff-shortcuts.js';
 import type { StartWait } from '../pipeline/hooks.js';
@@ -21,15 +22,18 @@ import { Pipeline } from '../pipeline/pipeline.js';
 import { SkippedChanges } from '../pipeline/skipped-changes.js';
 import { prepareQuorumCheck } from '../pipeline/transfer.js';
 import { transferAhead } from '../pipeline/transfer-ahead.js';
+import { startTimeout } from '../platform/timers.js';
 import type { CheckpointDoc } from '../protocol/checkpoint.js';
 import { isEmptyDatabase } from '../protocol/database-info.js';
 import { RevisionSet } from '../protocol/revision-set.js';
+import { scopeOf, UNFILTERED_SCOPE } from '../protocol/scope.js';
 import { formatSeq } from '../protocol/sequences.js';
 import type { Change, Seq } from '../protocol/types.js';
 import {
   awaitLater,
   createChildController,
   createDeferred,
+  resolveWithin,
   throwIfAborted,
 } from '../util/async.js';
 import type { Attempt } from './attempt.js';
@@ -41,6 +45,9 @@ import {
 import { OutageGuard } from './checkpoints/outage-guard.js';
 import type { Direction } from './direction.js';
 import type { LoopParts } from './loop.js';
+
+/** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
+const MAX_GUESS_WAIT_MS = 300;
 
 /** A new device may have indexes, settings and a few notes before its first pull. */
 const MAX_NEW_DEVICE_CHANGES = 20;
@@ -76,6 +83,8 @@ interface RunningPipeline {
   start: PipelineStart;
   pipeline: Pipeline;
   controller: AbortController;
+  /** Set if its first request was the login. */
+  login: FeedLogin | undefined;
 }
 
 export class Startup {
@@ -231,7 +240,7 @@ export class Startup {
   }
 
   #startSpeculatively(guess: Guess | undefined): void {
-    if (!guess) return;
+    if (!guess || this.#speculative) return;
     const { source } = this.#context;
     throwIfAborted(this.#attempt.signal);
     this.#speculative = this.#startPipeline(guess);
@@ -274,9 +283,9 @@ export class Startup {
     this.#startSpeculatively(guess);
     // There may be a password that the plugin cannot see, and on a new device a typo is likely. So
     // only two requests are sent at first. After a failure, one shows whether it has ended.
-    if (guess || this.#attempt.isRetry) await databasesExist;
+    if ((guess || this.#attempt.isRetry) && !this.#speculative?.login) await databasesExist;
     const actualId = this.#identify();
-    this.#direction.group.letOtherDirectionStart();
+    this.#onFirstRequestsSent();
     await databasesExist;
     if (!guess) this.#startSpeculatively(await this.#guessFirstPush());
     return { replicationId: await actualId, actualId };
@@ -293,9 +302,54 @@ export class Startup {
       if (!isRetry) server.prepareConnections();
       // A password that the app's `fetch` adds is only known from an earlier session.
       const usesPassword = server.usesPassword || (await guessing)?.knownServer?.usesPassword;
+      if (!usesPassword) continue;
+      const start = database === source ? await this.#guessLoginFeed(guessing) : undefined;
       throwIfAborted(signal);
-      if (usesPassword) await database.ensureExists?.();
+      await (start ? this.#logInWithFeed(server, start) : database.ensureExists?.());
     }
+  }
+
+  /** Returns where the feed starts, if it should be the login. */
+  async #guessLoginFeed(guessing: Promise<Guess | undefined>): Promise<Guess | undefined> {
+    const { options, source } = this.#context;
+    // A filter may delay the response for minutes, and documents ahead of the feed have own requests.
+    const isFiltered = scopeOf(options) !== UNFILTERED_SCOPE || source.hasCustomFeed;
+    if (!this.#mayGuess || isFiltered || this.#writesAhead) return undefined;
+    return this.#direction.isPush
+      ? this.#guessFirstPush()
+      : resolveWithin(guessing, MAX_GUESS_WAIT_MS, this.#attempt.signal);
+  }
+
+  /** Starts the speculative pipeline. If its first request fails, PouchDB's login follows. */
+  async #logInWithFeed(source: Server, start: Guess): Promise<void> {
+    const { signal } = this.#attempt;
+    const login = new FeedLogin(signal);
+    const running = this.#startPipeline(start, login);
+    // If the feed is stuck, the push should get the next turn in the lockout guard, after the timeout.
+    const letPushStart = () => this.#direction.group.letOtherDirectionStart();
+    const timer = startTimeout(letPushStart, source.liveness.stallTimeoutMs / 2);
+    const failure = await login.outcome;
+    clearTimeout(timer);
+    throwIfAborted(signal);
+    if (!failure) {
+      this.#speculative = running;
+      return;
+    }
+    running.controller.abort();
+    // With any other error, a gateway may only have rejected the parameters.
+    if (hasStatus(failure.error, 401) || isLockout(failure.error)) throw failure.error;
+    if (mayBeOutage(failure.error)) this.#direction.failures.record('feed', failure.error);
+    await (hasStatus(failure.error, 404)
+      ? source.infoCache.createIfAllowed()
+      : source.ensureExists());
+  }
+
+  /**
+   * Ends the wait of a `sync`'s push. After a login with the feed, the first downloads get the open
+   * connections, so it lasts until they are queued or the checkpoints are read.
+   */
+  #onFirstRequestsSent(): void {
+    if (!this.#speculative?.login) this.#direction.group.letOtherDirectionStart();
   }
 
   async #ensureDatabasesExist(): Promise<void> {
@@ -376,9 +430,10 @@ export class Startup {
     const reading = checkpointer.read(() => {
       if (isReading) this.#discardGuess();
     });
-    this.#direction.group.letOtherDirectionStart();
+    this.#onFirstRequestsSent();
     const startingPoint = await reading;
     isReading = false;
+    this.#direction.group.letOtherDirectionStart();
     if ((await actualId) !== replicationId) {
       this.#direction.ownCheckpoint?.forget();
       throw new RestartRequiredError('serverReplaced');
@@ -419,7 +474,7 @@ export class Startup {
     return this.#startPipeline(start);
   }
 
-  #startPipeline(start: PipelineStart): RunningPipeline {
+  #startPipeline(start: PipelineStart, login?: FeedLogin): RunningPipeline {
     const { since, isTargetEmpty, targetIds, hasRunBefore } = start;
     const { stages, isPush, pulled, isCareful, sizerKey } = this.#direction;
     const context = this.#context;
@@ -446,11 +501,13 @@ export class Startup {
         deferral: isPush && since === 0 ? this.#direction.feedDeferral : undefined,
         onReconnect: this.#onReconnect,
         sizerKey,
+        login,
       },
       checkFeed: () => this.#guard.check(),
+      onPrefetch: login && (() => this.#direction.group.letOtherDirectionStart()),
       signal: controller.signal,
     });
-    return { start, pipeline, controller };
+    return { start, pipeline, controller, login };
   }
 
   /** Whether an extension writes documents ahead of a feed that starts at 0. */

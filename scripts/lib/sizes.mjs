@@ -8,7 +8,7 @@ import { gzipSync } from 'node:zlib';
 import { root, CliError } from './run.mjs';
 
 /** Budget for the plugin with its engine, in gzipped bytes. */
-const MAX_BYTES = 150_000;
+const MAX_BYTES = 151_000;
 
 /**
  * Prints the size next to its budget.

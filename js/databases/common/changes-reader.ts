@@ -5,7 +5,13 @@ import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
 import type { ChangesFeed, ChangesResult } from '../../pouchdb-internals/members.js';
 import type { ChangesOptions } from '../../protocol/changes.js';
 import type { Change, FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
-import { Notifier, throwIfAborted } from '../../util/async.js';
+import {
+  cancelledError,
+  createDeferred,
+  Notifier,
+  onAbort,
+  throwIfAborted,
+} from '../../util/async.js';
 import type { RequestObservers } from './write.js';
 
 /** Rows of the first page from a server. It is small, because nothing else can start before it. */
@@ -34,6 +40,8 @@ export interface FeedControls {
   onReconnect?: (interruption: Interruption) => void;
   /** Readers with the same key continue with the page size that failures have left. */
   sizerKey?: object;
+  /** Until this is accepted, the reader sends only one request, and does not retry it. */
+  login?: FeedLogin;
   /** End after this many pages that were not full, even if the app keeps adding changes. */
   maxTailReads?: number;
   /** Decides when the live feed of a new device opens. Only for the push of a `sync`. */
@@ -100,6 +108,40 @@ export interface ChangesReader {
    * @param isNewNetwork - A request in flight is known to be dead.
    */
   pollNow(isNewNetwork: boolean): void;
+}
+
+/**
+ * Lets the first request for a feed show that a password is valid, in place of PouchDB's `GET /db`.
+ * No other request may be sent until then, because each would count as a failed login.
+ */
+export class FeedLogin {
+  readonly #outcome = createDeferred<{ error: unknown } | undefined>();
+  #isAccepted = false;
+
+  /** @param signal - Makes the login fail. */
+  constructor(signal: AbortSignal) {
+    onAbort(signal, () => this.fail(cancelledError()));
+  }
+
+  /** Resolves with the failure, or with `undefined` once the password is accepted. */
+  get outcome(): Promise<{ error: unknown } | undefined> {
+    return this.#outcome.promise;
+  }
+
+  get isAccepted(): boolean {
+    return this.#isAccepted;
+  }
+
+  /** Call this when the headers of a successful response have arrived. */
+  accept(): void {
+    this.#isAccepted = true;
+    this.#outcome.resolve(undefined);
+  }
+
+  /** Does nothing after {@link accept}. */
+  fail(error: unknown): void {
+    this.#outcome.resolve({ error });
+  }
 }
 
 /**

@@ -22,11 +22,11 @@ import { describePulls, ROUND_TRIP_MS, setupCouchDB } from './round-trip-fixture
  * Every app pays for a higher number, so look for another solution before you raise one.
  */
 const COSTS = {
-  'a first pull of 80 notes': { password: [4, 5, 6], token: [3, 5, 6] },
+  'a first pull of 80 notes': { password: [3, 5, 6], token: [3, 5, 6] },
   // These fill the first page of the feed, so a further request has to confirm its end.
-  'a first pull of 1,000 notes': { password: [5, 6, 10], token: [3, 5, 10] },
+  'a first pull of 1,000 notes': { password: [4, 6, 10], token: [3, 5, 10] },
   'a first pull of 1,000 notes next to a settings document': {
-    password: [5, 6, 10],
+    password: [4, 6, 10],
     token: [3, 5, 10],
   },
   'a first push of 80 notes': { password: [5, 6, 5], token: [4, 5, 5] },
@@ -35,10 +35,10 @@ const COSTS = {
   'a first push of 2,000 notes': { password: [7, 8, 7], token: [6, 7, 7] },
   'a first push of 2,000 notes in batches of 25': { password: [84, 86, 178], token: [84, 86, 178] },
   'reopening without news': { password: [0, 3, 5], token: [0, 2, 5] },
-  'reopening with 10 new notes': { password: [4, 5, 7], token: [3, 4, 7] },
+  'reopening with 10 new notes': { password: [3, 4, 7], token: [3, 4, 7] },
   'reopening with 500 new notes': { password: [4, 5, 10], token: [4, 5, 10] },
   // The push compares the pulled notes, and only then writes its checkpoint.
-  'reopening live with 10 new notes': { password: [4, 6, 10], token: [3, 5, 10] },
+  'reopening live with 10 new notes': { password: [3, 5, 10], token: [3, 5, 10] },
   'reopening with a local edit': { password: [4, 5, 7], token: [3, 4, 7] },
   'a live edit': { password: [1, 3, 6], token: [1, 3, 6] },
   'a copy of 1,000 notes on a server': { password: [7, 9, 15], token: [5, 7, 15] },

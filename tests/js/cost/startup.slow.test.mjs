@@ -97,15 +97,15 @@ test('a new device requests the changes in the first round trip', async (t) => {
   assert.match(roundTrips[0].join(), /_changes/);
 });
 
-test('with a password, only the login precedes that request', async (t) => {
+test('with a password, that is its only request in the first round trip', async (t) => {
   const { couch, url } = await setupServer(t, { docs: 12, users: { admin: 'secret' } });
   const roundTrips = recordRoundTrips(couch);
 
   await createLocalDb(t, withWasm).replicate.from(url.replace('://', '://admin:secret@'));
 
-  assert.deepEqual(roundTrips[0], ['GET /db/']);
-  assert.match(roundTrips[1].join(), /_changes/);
-  assert.match(roundTrips[2].join(), /_bulk_get/);
+  assert.equal(roundTrips[0].length, 1);
+  assert.match(roundTrips[0][0], /_changes/);
+  assert.match(roundTrips[1].join(), /_bulk_get/);
 });
 
 test('a live edit reaches another client in two round trips', { timeout: 60_000 }, async (t) => {

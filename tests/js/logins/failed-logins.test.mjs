@@ -184,7 +184,7 @@ for (const variant of ['builtin', 'withWasm']) {
   });
 }
 
-describe('with a password', () => {
+describe('if the feed is the login', () => {
   const listRequests = (couch) => couch.log.map(({ method, path }) => `${method} ${path}`);
 
   test('a missing database is created', async (t) => {
@@ -192,7 +192,11 @@ describe('with a password', () => {
 
     await db.sync(REMOTES['the URL'](`${couch.url}/new`));
 
-    assert.ok(listRequests(couch).includes('PUT /new/'));
+    assert.deepEqual(listRequests(couch).slice(0, 3), [
+      'GET /new/_changes',
+      'GET /new/',
+      'PUT /new/',
+    ]);
   });
 
   test('a missing database is not created with `skip_setup`', async (t) => {
@@ -205,7 +209,7 @@ describe('with a password', () => {
   });
 
   for (const status of [400, 403, 404, 500]) {
-    test(`a gateway may reject the parameters of the feed with ${status}`, async (t) => {
+    test(`a gateway may reject its parameters with ${status}`, async (t) => {
       const { couch, url, db } = await setup(t);
       const action = faults.status(status, {
         error: 'forbidden',
@@ -216,6 +220,7 @@ describe('with a password', () => {
       const result = await db.replicate.from(REMOTES['the URL'](url));
 
       assert.equal(result.docs_written, 3);
+      assert.deepEqual(listRequests(couch).slice(0, 2), ['GET /db/_changes', 'GET /db/']);
     });
   }
 
@@ -239,7 +244,7 @@ describe('with a password', () => {
     const { pull } = await db.sync(REMOTES['the URL'](url));
 
     assert.equal(pull.docs_written, 3);
-    assert.equal(couch.log.filter(({ path }) => path === '/db/').length, 1);
+    assert.equal(couch.countRequests(/_changes/), 1);
   });
 
   test('a wrong password is sent once, even if its rejection is slow', async (t) => {
@@ -259,7 +264,7 @@ describe('with a password', () => {
     await sync;
     await sleep(60_000);
 
-    assert.deepEqual(listRequests(couch), ['GET /db/']);
+    assert.deepEqual(listRequests(couch), ['GET /db/_changes']);
   });
 });
 

@@ -94,7 +94,7 @@ export class CouchDownloader implements Downloader {
     const { readsLatest = false, batchSize } = this.#options;
     const [info, isCouchDB] = await Promise.all([
       this.#waitForInfo(firstCount),
-      !readsLatest && source.isCouchDB(),
+      !readsLatest && (source.identity.hasCouchDBFeed || source.isCouchDB()),
     ]);
     const job: Job<DocumentDownload> = new Job({
       server: source,
@@ -123,13 +123,18 @@ export class CouchDownloader implements Downloader {
   }
 
   /**
-   * Returns the information with the size of the documents. If a push has requested it,
-   * that arrives a round trip after the first rows, so only a backlog waits for it.
+   * Returns the information with the size of the documents. If the feed was the login, or a push has
+   * requested it, that arrives a round trip after the first rows, so only a backlog waits for it.
    */
   async #waitForInfo(docCount: number): Promise<DatabaseInfo | undefined> {
-    const { infoCache } = this.#context.source;
-    const isBacklog = docCount > BUILTIN_BATCH_SIZE || this.#options.isTargetEmpty?.();
-    return isBacklog ? infoCache.cached() : infoCache.latest;
+    const { source } = this.#context;
+    const { hasCouchDBFeed } = source.identity;
+    const isTargetEmpty = this.#options.isTargetEmpty?.();
+    if (docCount <= BUILTIN_BATCH_SIZE && (hasCouchDBFeed || !isTargetEmpty))
+      return source.infoCache.latest;
+    // The CORS preflight fits into that wait.
+    if (hasCouchDBFeed && isTargetEmpty && !source.infoCache.latest) source.prepareReads();
+    return source.infoCache.cached();
   }
 
   /**

@@ -105,7 +105,7 @@ export class ChangeBuffer {
    *   although the response has one. The same page would otherwise be read forever.
    */
   add(rows: RawFeedRow[], seqOfLastRow?: Seq, repeats?: Set<RawFeedRow>): void {
-    const { source } = this.#options;
+    const { source, login } = this.#options;
     let seq = this.#lastSeq;
     const changes = rows.map((row, index) => {
       const isLastRow = index === rows.length - 1;
@@ -123,6 +123,7 @@ export class ChangeBuffer {
     if (this.#pendingOnServer !== null) {
       this.#pendingOnServer = Math.max(0, this.#pendingOnServer - newChanges.length);
     }
+    if (login) source.identity.recordFeedSeq(seq);
     this.#adaptToBodies(rows);
     this.#added.notifyAll();
   }

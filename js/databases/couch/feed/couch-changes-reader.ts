@@ -45,10 +45,13 @@ export class CouchChangesReader implements ChangesReader {
     this.#options = options;
     this.#buffer = buffer;
 
+    const startsAtZero = formatSeq(since) === '0';
     // A page with documents may be cut off after any row, so each row needs a sequence.
     const mayHaveCheapRows = !isFiltered && !includesDocs(changesOptions);
-    const hasCheapRows = mayHaveCheapRows ? this.#detectCouchDB(sizer) : Promise.resolve(false);
-    const listsAllDocs = mayHaveCheapRows && formatSeq(since) === '0';
+    const hasCheapRows = mayHaveCheapRows
+      ? this.#detectCouchDB(sizer, startsAtZero)
+      : Promise.resolve(false);
+    const listsAllDocs = mayHaveCheapRows && startsAtZero;
     if (listsAllDocs) void this.#estimatePending(hasCheapRows);
 
     const pollRequested = new Notifier();
@@ -94,8 +97,13 @@ export class CouchChangesReader implements ChangesReader {
   }
 
   /** Finds out whether the server is CouchDB, and if so, lets `sizer` use `seq_interval`. */
-  async #detectCouchDB(sizer: PageSizer): Promise<boolean> {
-    const isCouchDB = await this.#options.source.isCouchDB();
+  async #detectCouchDB(sizer: PageSizer, startsAtZero: boolean): Promise<boolean> {
+    const { source, login } = this.#options;
+    const loginFailure = login && (await login.outcome);
+    if (loginFailure) return false;
+    // A gateway may hide `GET /`. A first pull sends `GET /db` anyway, which shows CouchDB too.
+    if (login && startsAtZero) source.infoCache.prefetch();
+    const isCouchDB = await source.isCouchDB();
     if (isCouchDB) sizer.enableSeqInterval();
     return isCouchDB;
   }

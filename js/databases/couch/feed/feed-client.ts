@@ -115,7 +115,8 @@ export class FeedClient {
    * @throws The error of the last try.
    */
   async withRepeats<T>(kind: FeedRequestKind, request: () => Promise<T>): Promise<T | undefined> {
-    const { source, buffer, failures, signal } = this.#options;
+    const { source, buffer, login, failures, signal } = this.#options;
+    if (login && !login.isAccepted) return request();
     // A fallback ends the repeats with its error, because a result would count as a success.
     const repeats = createChildController(signal);
     let tries = 0;
@@ -221,7 +222,7 @@ export class FeedClient {
   }
 
   async #fetch(request: FeedRequest, deadline: Deadline): Promise<unknown> {
-    const { source, stats } = this.#options;
+    const { source, login, stats } = this.#options;
     const { query, body } = this.#buildQuery(request);
     const path = buildChangesPath(query, request);
     const settings = {
@@ -232,6 +233,7 @@ export class FeedClient {
     };
     const sentAt = performance.now();
     const response = await source.fetch(path, { ...(body && { method: 'POST', body }), settings });
+    if (response.ok) login?.accept();
 
     let firstByteAt: number | undefined;
     const onProgress = () => {

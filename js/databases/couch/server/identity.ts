@@ -3,6 +3,8 @@
 import type { HttpResponse } from '../../../http/types.js';
 import type { PouchInstance } from '../../../pouchdb-internals/members.js';
 import { parseServerInfo, type ServerInfo } from '../../../protocol/database-info.js';
+import { isCouchDBSeq } from '../../../protocol/sequences.js';
+import type { Seq } from '../../../protocol/types.js';
 import { canonicalUrl, hasMalformedCredentials } from '../../../util/url.js';
 import type { InfoCache } from './info-cache.js';
 import { type Connection, type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
@@ -17,6 +19,7 @@ export interface IdentityOptions extends Connection {
 export class Identity {
   readonly #options: IdentityOptions;
   readonly #rootUrl: string;
+  #hasCouchDBFeed = false;
   #serverInfo: Promise<ServerInfo | undefined> | undefined;
   #rootResponse: Promise<HttpResponse> | undefined;
   /** `GET /` failed in a way that may be temporary, so the next attempt sends it again. */
@@ -66,6 +69,18 @@ export class Identity {
     // If both were requested, one positive response is enough. The other may be a round trip later.
     if (await Promise.race(this.#serverInfo ? [hasShards, welcomes()] : [hasShards])) return true;
     return (await hasShards) || welcomes();
+  }
+
+  /**
+   * Whether the feed that was the login looks like CouchDB's. That is known a round trip before
+   * {@link isCouchDB}, and is enough to choose a read, which has a fallback.
+   */
+  get hasCouchDBFeed(): boolean {
+    return this.#hasCouchDBFeed;
+  }
+
+  recordFeedSeq(seq: Seq): void {
+    this.#hasCouchDBFeed = isCouchDBSeq(seq);
   }
 
   /** Returns the cached result of `GET /`, or `undefined` if it failed. Never rejects. */

@@ -28,6 +28,7 @@ export class InfoCache {
   /** The result of `#info`, or `undefined` if it fails or takes too long. */
   #timelyInfo: Promise<DatabaseInfo | undefined> | undefined;
   #latest: DatabaseInfo | undefined;
+  #hasRequested = false;
 
   constructor(options: InfoCacheOptions) {
     this.#options = options;
@@ -53,6 +54,11 @@ export class InfoCache {
     return this.cached();
   }
 
+  /** Starts the request in the background, unless it was sent before. */
+  prefetch(): void {
+    if (!this.#hasRequested) void this.readOptional();
+  }
+
   /** Returns the result of an earlier {@link read}, if it succeeds in time. Sends no request. */
   async cached(): Promise<DatabaseInfo | undefined> {
     return this.#timelyInfo;
@@ -70,12 +76,18 @@ export class InfoCache {
     await (this.#skipsSetup ? this.readOptional() : this.read());
   }
 
+  /** Like {@link ensureExists}, after another request has got a 404. */
+  async createIfAllowed(): Promise<void> {
+    await (this.#mayCreate ? this.#cache(this.#create()) : this.ensureExists());
+  }
+
   /** Only the app's instance may create the database, and it only does so on its first use. */
   get #mayCreate(): boolean {
     return !this.#skipsSetup && !this.#options.origin.setup.isComplete;
   }
 
   #cache(info: Promise<DatabaseInfo>): Promise<DatabaseInfo> {
+    this.#hasRequested = true;
     this.#info = info;
     this.#timelyInfo = this.#limitWait(info);
     const forget = () => this.forget();
