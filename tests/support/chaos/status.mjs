@@ -26,6 +26,7 @@ export class StatusChecker {
   #missingUploads;
   #editedAt = -Infinity;
   #errorEndedAt = -Infinity;
+  #countRoseAt = -Infinity;
   #isCheckingCountdown = false;
   /** @type {any} */
   #previous = {};
@@ -58,6 +59,7 @@ export class StatusChecker {
     const previous = this.#previous;
     this.#previous = status;
     if (previous.error) this.#errorEndedAt = Date.now();
+    if (status.pendingUploads > previous.pendingUploads) this.#countRoseAt = Date.now();
     if (status.state === 'offline' && !this.#oracle.hasOtherFaultsSince(this.#startedAt))
       this.#oracle.report({ kind: 'false-offline', detail: status.error.message });
     if (status.filesLeft && !previous.filesLeft)
@@ -121,8 +123,10 @@ export class StatusChecker {
     // A restore, a repair, or a pull from another database may have added documents.
     const newLimit = await this.#countPossiblyPending(uploadedIds);
     if (shown <= newLimit) return;
-    // Some of those may have been confirmed just now.
-    if (newLimit > limit) return this.#checkCountdown(uploadedIds, uploadedAt, newLimit);
+    // Some of those may have been confirmed just now, after a stale node has reported them missing.
+    const hasJustRisen = Date.now() - this.#countRoseAt < this.#countDelayMs;
+    if (newLimit > limit || (hasJustRisen && !this.#oracle.hasReliableFeedSince(uploadedAt)))
+      return this.#checkCountdown(uploadedIds, uploadedAt, newLimit);
     const detail = `${shown} pending instead of at most ${limit}`;
     this.#oracle.report({ kind: 'status-count-stale', detail });
   }
