@@ -227,3 +227,18 @@ test('emits "active" when the upload of a skipped file resumes', TIMEOUT, async 
   assert.equal(events.at(-1), 'active');
   sync.cancel();
 });
+
+test('a copy between servers fails soon if only its source is down', TIMEOUT, async (t) => {
+  const [source, target] = [await setupServer(t), await setupServer(t)];
+  const action = faults.resetBeforeHandling();
+  source.couch.faults.add({ when: () => true, times: Infinity, action });
+  const remote = new withWasm(source.url, { skip_setup: true });
+
+  const startedAt = performance.now();
+  await assert.rejects(remote.replicate.to(target.url, { live: true, since: 0 }), {
+    code: 'fast_sync_network',
+  });
+
+  const elapsedMs = performance.now() - startedAt;
+  assert.ok(elapsedMs <= 5_000, `took ${elapsedMs} ms`);
+});
