@@ -38,9 +38,6 @@ const MAX_FAILED_RESTARTS = 2;
 /** The delay of the second restart in a row. It doubles for each further one. */
 const RESTART_DELAY_MS = 250;
 
-/** The time that a replica gets to catch up with a missing revision. The error is due in five seconds. */
-const MISSING_REVISION_WAIT_MS = 3_000;
-
 /** An error waits this long for the last checkpoint, so that the app still hears of it in time. */
 const MAX_FINAL_CHECKPOINT_WAIT_MS = 2_000;
 
@@ -62,8 +59,6 @@ export class Replicator {
   #consecutiveRestarts = 0;
   /** The latest of those, as long as each has left a failure unresolved. */
   #failedRestarts = 0;
-  /** A value of `performance.now()`, before which the last of those does not start. */
-  #lastRestartAt = 0;
   /** A failed checkpoint is reported both in the background and to the step that awaits it. */
   #lastRollback: RollbackError | undefined;
 
@@ -147,9 +142,7 @@ export class Replicator {
     try {
       // The first restart is immediate, as it is usually the only one.
       const doublings = this.#consecutiveRestarts - 2;
-      const remainingMs = this.#lastRestartAt - performance.now();
-      if (doublings >= 0)
-        await sleep(Math.max(RESTART_DELAY_MS * 2 ** doublings, remainingMs), signal);
+      if (doublings >= 0) await sleep(RESTART_DELAY_MS * 2 ** doublings, signal);
       throwIfAborted(signal);
       direction.prepare(attempt);
       this.#hooksByAttempt.set(attempt, direction.context.hooks);
@@ -204,8 +197,6 @@ export class Replicator {
     const earlierCount = Math.min(this.#failedRestarts, this.#consecutiveRestarts);
     this.#failedRestarts = failure && isFailing ? earlierCount + 1 : 0;
     this.#consecutiveRestarts += 1;
-    if (!(failure instanceof MissingRevisionError)) this.#lastRestartAt = 0;
-    else if (earlierCount === 0) this.#lastRestartAt = performance.now() + MISSING_REVISION_WAIT_MS;
     // A request that runs ahead may fail each time before the first checkpoint is written.
     if (failure && this.#consecutiveRestarts > 1) this.#direction.isCareful = true;
     const isWithinLimits =

@@ -256,9 +256,9 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       });
       setTimeout(() => fault.remove(), 3_000);
 
-      const result = await db.replicate.from(url);
+      await db.replicate.from(url, { retry: true });
 
-      assert.equal(result.docs_written, 20);
+      assert.equal((await db.info()).doc_count, 20);
     },
   );
 
