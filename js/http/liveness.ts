@@ -124,7 +124,7 @@ export class Liveness {
     this.#hasDatabaseResponded ||= url.startsWith(this.databaseUrl);
     // A rate limit is no sign that the replication can continue.
     if (status === 429) return;
-    for (const failures of this.#watchers) failures.recordSuccess('response');
+    for (const failures of this.#watchers) failures.recordSuccess('response', this.databaseUrl);
   }
 
   /** Call this when a request has ended without a response, unless it was cancelled. */
@@ -172,12 +172,13 @@ export class Liveness {
     const details = { code: 'fast_sync_stalled' } as const;
     this.recordNoResponse();
     const error = requestError(context, 'it does not respond', details);
-    for (const failures of this.#watchers) failures.report('response', error);
+    for (const failures of this.#watchers) failures.report('response', error, this.databaseUrl);
   }
 
   /** Tells the app of the error, unless the server responds to any request soon. */
   reportUnlessResponding(error: unknown): void {
-    for (const failures of this.#watchers) failures.reportIfLasting('response', error);
+    for (const failures of this.#watchers)
+      failures.reportIfLasting('response', error, this.databaseUrl);
   }
 
   /** Sends one small request, which concurrent callers share. Never rejects. */

@@ -7,7 +7,7 @@ import { mayBeOutage } from './error-classes.js';
 /** The time for quiet repeats. With it, the app is told within five seconds. */
 const QUIET_MS = 4_000;
 
-/** A failure lasts until a request of the same kind succeeds. */
+/** A failure lasts until a request of the same kind to the same database succeeds. */
 export type RequestKind =
   | 'feed'
   | 'download'
@@ -18,6 +18,12 @@ export type RequestKind =
   | 'checkpointWrite'
   /** Waiting for any sign of life. */
   | 'response';
+
+interface Failure {
+  error: unknown;
+  /** The URL of the database. It may be left out for a kind that only one of them gets. */
+  url: string | undefined;
+}
 
 export interface RequestFailuresOptions {
   /** The `retry` option. */
@@ -31,7 +37,7 @@ export interface RequestFailuresOptions {
 /** Lives as long as the replication, so a restart does not delay the report. */
 export class RequestFailures {
   readonly #options: RequestFailuresOptions;
-  readonly #errors = new Map<RequestKind, unknown>();
+  readonly #failures = new Map<RequestKind, Failure>();
   /** The kinds whose failure the app knows of. */
   readonly #lastingKinds = new Set<RequestKind>();
   #timer: Timer | undefined;
@@ -60,26 +66,26 @@ export class RequestFailures {
 
   /** Whether a request has failed, and none of its kind has succeeded since. */
   get isFailing(): boolean {
-    return this.#errors.size > 0;
+    return this.#failures.size > 0;
   }
 
   /** @param kind - By default, any kind that is failing at the moment. */
   isLasting(kind?: RequestKind): boolean {
-    const kinds = kind ? [kind] : Array.from(this.#errors.keys());
+    const kinds = kind ? [kind] : Array.from(this.#failures.keys());
     return kinds.some((each) => this.#lastingKinds.has(each));
   }
 
-  record(kind: RequestKind, error: unknown): void {
+  record(kind: RequestKind, error: unknown, url?: string): void {
     // A database that is missing may be restored before the upload is repeated.
     if (mayBeOutage(error) || (kind === 'upload' && hasStatus(error, 404)))
       this.recordOutage(error);
-    this.reportIfLasting(kind, error);
+    this.reportIfLasting(kind, error, url);
   }
 
   /** Like {@link record}, but for a failure that cannot have hidden a restore. */
-  reportIfLasting(kind: RequestKind, error: unknown): void {
-    this.#errors.set(kind, error);
-    if (this.#isReported) this.report(kind, error);
+  reportIfLasting(kind: RequestKind, error: unknown, url?: string): void {
+    this.#failures.set(kind, { error, url });
+    if (this.#isReported) this.report(kind, error, url);
     else this.#timer ??= startTimeout(() => this.#reportAll(), QUIET_MS);
   }
 
@@ -90,16 +96,18 @@ export class RequestFailures {
   }
 
   /** Tells the app at once. */
-  report(kind: RequestKind, error: unknown): void {
-    this.#errors.set(kind, error);
+  report(kind: RequestKind, error: unknown, url?: string): void {
+    this.#failures.set(kind, { error, url });
     this.#lastingKinds.add(kind);
     this.#isReported = true;
     this.#options.onLasting(error);
   }
 
-  recordSuccess(kind: RequestKind): void {
+  recordSuccess(kind: RequestKind, url?: string): void {
+    const failingUrl = this.#failures.get(kind)?.url;
+    if (url && failingUrl && url !== failingUrl) return;
     this.#lastingKinds.delete(kind);
-    if (!this.#errors.delete(kind) || this.isFailing) return;
+    if (!this.#failures.delete(kind) || this.isFailing) return;
     const wasReported = this.#isReported;
     this.#stopTimer();
     if (wasReported) this.#options.onRecovered();
@@ -108,20 +116,20 @@ export class RequestFailures {
   /** Call this when no work is left, because what has failed may not be needed any more. */
   recordCaughtUp(): void {
     this.#lastingKinds.clear();
-    for (const kind of this.#errors.keys()) this.recordSuccess(kind);
+    for (const kind of this.#failures.keys()) this.recordSuccess(kind);
   }
 
   /** Call this when the replication reports a failed attempt itself, or ends. */
   stop(): void {
-    for (const kind of this.#errors.keys()) this.#lastingKinds.add(kind);
+    for (const kind of this.#failures.keys()) this.#lastingKinds.add(kind);
     // The next attempt starts with this request, and would repeat it in place of those.
     if (this.isFailing) this.#lastingKinds.add('info');
-    this.#errors.clear();
+    this.#failures.clear();
     this.#stopTimer();
   }
 
   #reportAll(): void {
-    for (const [kind, error] of this.#errors) this.report(kind, error);
+    for (const [kind, { error, url }] of this.#failures) this.report(kind, error, url);
   }
 
   #stopTimer(): void {

@@ -192,8 +192,7 @@ export class Replicator {
     if (end.type !== 'restart' || !end.cause.mayRecur) return end;
     const { failures } = this.#direction;
     const { cause: failure } = end.cause;
-    const isFailing =
-      failures.isFailing || this.#isOneOfTwoServersDown || failure instanceof MissingRevisionError;
+    const isFailing = failures.isFailing || failure instanceof MissingRevisionError;
     const earlierCount = Math.min(this.#failedRestarts, this.#consecutiveRestarts);
     this.#failedRestarts = failure && isFailing ? earlierCount + 1 : 0;
     this.#consecutiveRestarts += 1;
@@ -211,13 +210,6 @@ export class Replicator {
     const context = { operation: 'Too many restarts', url };
     const error = requestError(context, end.cause.message, { code: 'fast_sync_restarts' });
     return { type: 'failed', error };
-  }
-
-  /** `RequestFailures` does not show that, because a response of the other one ends the failure. */
-  get #isOneOfTwoServersDown(): boolean {
-    const { source, target } = this.#direction.context;
-    if (!source.liveness || !target.liveness) return false;
-    return !source.liveness.isReachable || !target.liveness.isReachable;
   }
 
   #prepareRestart(cause: RestartRequiredError): void {

@@ -235,7 +235,8 @@ export class Job<Item> {
     const sentAt = performance.now();
     const onProgress = () => {
       const hasRecovered = sentAt >= this.#failedAt && this.#failedItems.size === 0;
-      if (this.#kind && hasRecovered) failures?.recordSuccess(this.#kind);
+      if (this.#kind && hasRecovered)
+        failures?.recordSuccess(this.#kind, server.liveness.databaseUrl);
     };
     const request = new PlannedRequest({ ...job, plan, indexes, fetch, isCutOff, onProgress });
     try {
@@ -266,7 +267,7 @@ export class Job<Item> {
     const isExpected = method === 'single' && !mayBeOutage(error) && !isThrottled(error);
     if (!this.#kind || isExpected || hasErrorClass(error, 'tooLarge')) return;
     this.#failedAt = performance.now();
-    failures?.record(this.#kind, error);
+    failures?.record(this.#kind, error, server.liveness.databaseUrl);
     // A download that breaks may have delivered some of its items.
     const isRefusedRead = BUILTIN_READS.includes(method) && hasErrorClass(error, 'serverError');
     const hasBuiltinSize = items.length <= Math.max(batchSize, BUILTIN_BATCH_SIZE);

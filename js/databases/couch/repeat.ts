@@ -18,7 +18,7 @@ export async function sendWithRepeats<T>(
   let latest = request();
   try {
     const result = await latest;
-    options.failures?.recordSuccess(kind);
+    options.failures?.recordSuccess(kind, server.liveness.databaseUrl);
     return result;
   } catch (error) {
     if (options.signal.aborted || isAppError(error)) throw error;
