@@ -88,6 +88,10 @@ impl ResponseHandler<'_> {
                 self.apply_outcome(key, outcome);
             }
         }
+        // Parts behind a corrupt document would be requested in vain, again in each attempt.
+        if unconfirmed.iter().any(|(_, row)| *row == Outcome::Error) {
+            self.link.congestion_mut(&self.job.config.kind).degrade();
+        }
         self.recovery
             .confirm_rows(self.job, &unconfirmed, was_alone, self.now);
         reads::cut_off_oversized(self.job, self.link);

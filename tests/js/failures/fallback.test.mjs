@@ -14,7 +14,7 @@ import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../support
 import { assertSameDatabase, takeServerSnapshot, takeSnapshot } from '../../support/snapshot.mjs';
 import '../../support/virtual-time.mjs';
 
-const { withWasm, withoutWasm } = getPouchVariants(9);
+const { builtin, withWasm, withoutWasm } = getPouchVariants(9);
 const TIMEOUT = { timeout: 45_000 };
 /** The default `batch_size` of the built-in replicator. */
 const BUILTIN_BATCH_SIZE = 100;
@@ -305,6 +305,22 @@ test('isolates a document that makes every result of its batch fail', TIMEOUT, a
   await assert.rejects(db.replicate.from(url), /note-00030.*internal_fabric_error: badarg/);
 
   assert.equal((await db.info()).doc_count, 30);
+});
+
+test("many corrupt documents cost at most twice PouchDB's requests", TIMEOUT, async (t) => {
+  async function countRequests(PouchDB) {
+    const { couch, url } = await setupServer(t, { docs: 40 });
+    couch.faults.add({ when: { path: /_bulk_get/ }, times: Infinity, action: failAllResults });
+    const options = { live: true, retry: true, back_off_function: () => 5_000 };
+    const pull = createLocalDb(t, PouchDB).replicate.from(url, options);
+    await sleep(60_000);
+    pull.cancel();
+    return couch.countRequests(/./);
+  }
+
+  const [builtinCount, count] = [await countRequests(builtin), await countRequests(withWasm)];
+
+  assert.ok(count <= 2 * builtinCount, `${count} requests, PouchDB ${builtinCount}`);
 });
 
 for (const { requestName, direction, path } of THROTTLED_REQUESTS) {
