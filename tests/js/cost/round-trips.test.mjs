@@ -41,6 +41,8 @@ const COSTS = {
   'reopening live with 10 new notes': { password: [3, 5, 10], token: [3, 5, 10] },
   'reopening with a local edit': { password: [4, 5, 7], token: [3, 4, 7] },
   'a live edit': { password: [1, 3, 6], token: [1, 3, 6] },
+  // The pulled notes are compared after the edit is stored.
+  'the first edit after a pull of 1,000 notes': { password: [5, 7, 13], token: [4, 6, 13] },
   'a copy of 1,000 notes on a server': { password: [7, 9, 15], token: [5, 7, 15] },
 };
 
@@ -162,6 +164,14 @@ const TASKS = {
     const { sync } = await startLiveSync();
     await db.put({ _id: 'edit' });
     return measure(sync, 1);
+  },
+
+  async 'the first edit after a pull of 1,000 notes'({ database, db, open, measure }) {
+    database.bulkDocs(makeDocs(1_000));
+    const remote = open();
+    await db.replicate.from(remote);
+    await db.put({ _id: 'edit' });
+    return measure(db.sync(remote, { live: true, retry: true }), 1);
   },
 
   'a copy of 1,000 notes on a server'({ couch, database, open, measure }) {
