@@ -240,7 +240,8 @@ fn falls_back_from_multipart_to_inline_attachments_and_then_to_gets() {
 
 #[test]
 fn accepts_an_error_or_an_omission_only_for_a_revision_that_was_requested_alone() {
-    for outcome in [Outcome::Error, Outcome::Omitted] {
+    // No document is written after one with an error, so none is requested.
+    for (outcome, delivered_count) in [(Outcome::Error, 6), (Outcome::Omitted, 40)] {
         let mut harness = Harness::reading(40);
         let requests = harness.serve_with(|harness, request| {
             if request.items.contains(&5) {
@@ -253,8 +254,9 @@ fn accepts_an_error_or_an_omission_only_for_a_revision_that_was_requested_alone(
             .into_iter()
             .partition(|request| request.items.contains(&5));
         assert_eq!(spoiled.last().unwrap().items, [5]);
-        assert_eq!(sizes_of(&intact).iter().sum::<usize>(), 39);
-        harness.expect_delivery(40, &[]);
+        let intact_count: usize = sizes_of(&intact).iter().sum();
+        assert_eq!(intact_count, delivered_count as usize - 1);
+        harness.expect_delivery(delivered_count, &[]);
     }
 }
 
