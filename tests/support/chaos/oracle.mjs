@@ -251,9 +251,6 @@ export class Oracle {
    */
   async mayWaitForFiles(leaf) {
     const docs = await this.getReplicas(leaf.direction).source.leafDocs(leaf.id);
-    // If the server's attachments cannot be looked up, any edit may remove one.
-    const isPushedEdit = leaf.direction === 'push' && parseInt(leaf.rev, 10) > 1;
-    if (isPushedEdit && this.#server.hasFailedRequest) return true;
     return areLargeFiles(getStubs(docs)) || this.mayRemove(leaf);
   }
 
