@@ -2,15 +2,15 @@
 //
 // Functions that return the app's documents have two signatures. The first is the public one, with
 // PouchDB's generic types. The second is the implementation signature, which is not generic.
-import { bulkGet as runBulkGet } from './api/bulk-get.js';
-import { getDocs as runGetDocs } from './api/get-docs.js';
-import { install } from './api/plugin.js';
-import { verify as runVerify } from './api/verify.js';
-import { assertValidOptions, copyOptions } from './core/options.js';
-import { setWasmSource } from './engine/wasm-source.js';
-import { pendingUploads as runPendingUploads } from './extensions/pending/find-pending.js';
-import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.js';
-import { assertSupportedRuntime } from './platform/environment.js';
+import { bulkGet as runBulkGet } from './api/bulk-get.ts';
+import { getDocs as runGetDocs } from './api/get-docs.ts';
+import { install } from './api/plugin.ts';
+import { verify as runVerify } from './api/verify.ts';
+import { assertValidOptions, copyOptions } from './core/options.ts';
+import { setWasmSource } from './engine/wasm-source.ts';
+import { pendingUploads as runPendingUploads } from './extensions/pending/find-pending.ts';
+import { whyUnreachable as runWhyUnreachable } from './http/why-unreachable.ts';
+import { assertSupportedRuntime } from './platform/environment.ts';
 import type {
   BulkGetOptions,
   FastSync,
@@ -20,11 +20,11 @@ import type {
   VerifyOptions,
   VerifyResult,
   WhyUnreachableOptions,
-} from './public-types.js';
-import { clone } from './util/clone.js';
+} from './public-types.ts';
+import { clone } from './util/clone.ts';
 
-export type { FastSyncError } from './core/errors.js';
-export type * from './public-types.js';
+export type { FastSyncError } from './core/errors.ts';
+export type * from './public-types.ts';
 
 function installWithDefaults(PouchDB: unknown): void {
   install(PouchDB, {});

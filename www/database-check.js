@@ -1,6 +1,6 @@
 // Validates the database URL that the user entered, and checks that the page can read the database.
 // Uses plain `fetch`, because PouchDB would create a missing database.
-import { whyUnreachable } from '../js/http/why-unreachable.js';
+import { whyUnreachable } from '../js/http/why-unreachable.ts';
 import { decodeCredential } from '../tools/shared/url.js';
 
 export const REQUEST_TIMEOUT_MS = 15_000;

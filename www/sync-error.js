@@ -1,5 +1,5 @@
 // Finds out why a sync failed, after the database had passed the page's check.
-import { whyUnreachable } from '../js/http/why-unreachable.js';
+import { whyUnreachable } from '../js/http/why-unreachable.ts';
 import { createHeaders, REQUEST_TIMEOUT_MS } from './database-check.js';
 
 /** How Chromium, Firefox and Safari report a request whose response the page does not get. */

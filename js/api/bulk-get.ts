@@ -2,25 +2,25 @@
 //
 // For a server, the engine plans the requests. If it is unavailable or gives up on any entry, the
 // whole list is requested at once, as by PouchDB.
-import { isWrongPassword } from '../core/errors.js';
-import { Log } from '../core/log.js';
-import { StatsCollector } from '../core/stats.js';
+import { isWrongPassword } from '../core/errors.ts';
+import { Log } from '../core/log.ts';
+import { StatsCollector } from '../core/stats.ts';
 import {
   groupConsecutive,
   plannedBulkGet,
   unsplitBulkGet,
-} from '../databases/couch/documents/planned-bulk-get.js';
-import type { Server } from '../databases/couch/server/server.js';
-import { openDatabase, serverOf } from '../databases/open.js';
-import { isSupportedRuntime } from '../platform/environment.js';
+} from '../databases/couch/documents/planned-bulk-get.ts';
+import type { Server } from '../databases/couch/server/server.ts';
+import { openDatabase, serverOf } from '../databases/open.ts';
+import { isSupportedRuntime } from '../platform/environment.ts';
 import {
   type BulkGetQuery,
   isPouchInstance,
   type PouchInstance,
-} from '../pouchdb-internals/members.js';
-import { isWrapped } from '../pouchdb-internals/wrappers.js';
-import type { BulkGetResponse } from '../protocol/types.js';
-import { isArray, isString } from '../util/guards.js';
+} from '../pouchdb-internals/members.ts';
+import { isWrapped } from '../pouchdb-internals/wrappers.ts';
+import type { BulkGetResponse } from '../protocol/types.ts';
+import { isArray, isString } from '../util/guards.ts';
 
 export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGetResponse> {
   if (!isPouchInstance(db)) throw new TypeError('bulkGet: the first argument must be a database');

@@ -1,12 +1,12 @@
 // The extensions that every replication gets. Their hooks run in this order.
-import { advice } from '../extensions/advice/index.js';
-import { compression } from '../extensions/compression/index.js';
-import { first } from '../extensions/first/index.js';
-import { pending } from '../extensions/pending/index.js';
-import { status } from '../extensions/status/index.js';
-import { tabs } from '../extensions/tabs/index.js';
-import { verification } from '../extensions/verify/index.js';
-import type { Extension } from '../replication/extension.js';
+import { advice } from '../extensions/advice/index.ts';
+import { compression } from '../extensions/compression/index.ts';
+import { first } from '../extensions/first/index.ts';
+import { pending } from '../extensions/pending/index.ts';
+import { status } from '../extensions/status/index.ts';
+import { tabs } from '../extensions/tabs/index.ts';
+import { verification } from '../extensions/verify/index.ts';
+import type { Extension } from '../replication/extension.ts';
 
 /** The status shows what `pending` has recorded, so it needs that one, and comes after it. */
 export const EXTENSIONS: Extension[] = [

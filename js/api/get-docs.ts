@@ -3,23 +3,23 @@
 // The engine downloads what it can. Every other document is read with `bulkGet`, as by `getDocs` in
 // pouchdb-replication, so that the same rows decide about `ok`.
 import pMap from 'p-map';
-import { inspectError, revisionError } from '../core/errors.js';
-import { Log } from '../core/log.js';
-import { StatsCollector } from '../core/stats.js';
-import type { DownloadContext } from '../databases/common/downloader.js';
-import type { Database } from '../databases/database.js';
-import { MAX_CONCURRENT_TREE_READS } from '../databases/local/current-leaves.js';
-import { LocalDatabase } from '../databases/local/local-database.js';
-import { isLocal, isPlainRemote, serverOf, withDatabase } from '../databases/open.js';
-import { PlainDatabase } from '../databases/plain/plain-database.js';
-import { PouchDownloader } from '../databases/pouch/pouch-downloader.js';
-import type { Source } from '../databases/source.js';
-import { isPouchInstance } from '../pouchdb-internals/members.js';
-import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.js';
-import { docsOf } from '../protocol/bulk-get-results.js';
-import { missingRevisionsOf } from '../protocol/revisions.js';
-import type { BulkGetResult, Doc, RevisionRef, RevsDiff } from '../protocol/types.js';
-import { cancelledError, createAbortController } from '../util/async.js';
+import { inspectError, revisionError } from '../core/errors.ts';
+import { Log } from '../core/log.ts';
+import { StatsCollector } from '../core/stats.ts';
+import type { DownloadContext } from '../databases/common/downloader.ts';
+import type { Database } from '../databases/database.ts';
+import { MAX_CONCURRENT_TREE_READS } from '../databases/local/current-leaves.ts';
+import { LocalDatabase } from '../databases/local/local-database.ts';
+import { isLocal, isPlainRemote, serverOf, withDatabase } from '../databases/open.ts';
+import { PlainDatabase } from '../databases/plain/plain-database.ts';
+import { PouchDownloader } from '../databases/pouch/pouch-downloader.ts';
+import type { Source } from '../databases/source.ts';
+import { isPouchInstance } from '../pouchdb-internals/members.ts';
+import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.ts';
+import { docsOf } from '../protocol/bulk-get-results.ts';
+import { missingRevisionsOf } from '../protocol/revisions.ts';
+import type { BulkGetResult, Doc, RevisionRef, RevsDiff } from '../protocol/types.ts';
+import { cancelledError, createAbortController } from '../util/async.ts';
 
 interface GetDocsResult {
   ok: boolean;

@@ -1,14 +1,14 @@
 // Installs the plugin by replacing `PouchDB.replicate` and `PouchDB.sync`, which the methods of a
 // database call. No module of PouchDB is patched. With `fastSync: false`, the built-in functions
 // run.
-import { Log } from '../core/log.js';
-import { isSupportedRuntime, UNSUPPORTED_RUNTIME } from '../platform/environment.js';
-import { registerTab } from '../pouchdb-internals/adapters/per-tab-sequences.js';
+import { Log } from '../core/log.ts';
+import { isSupportedRuntime, UNSUPPORTED_RUNTIME } from '../platform/environment.ts';
+import { registerTab } from '../pouchdb-internals/adapters/per-tab-sequences.ts';
 import {
   HIDDEN_SOURCE_ADVICE,
   isBuiltinFunction,
   recordNewDatabases,
-} from '../pouchdb-internals/builtin-code.js';
+} from '../pouchdb-internals/builtin-code.ts';
 import {
   INSTALLATION_KEY,
   isPouchConstructor,
@@ -16,9 +16,9 @@ import {
   type PouchInstance,
   type ReplicateFunction,
   type ReplicateFunctions,
-} from '../pouchdb-internals/members.js';
-import type { Options } from '../public-types.js';
-import { createReplicateFunctions, type PluginFunctions } from './replicate-functions.js';
+} from '../pouchdb-internals/members.ts';
+import type { Options } from '../public-types.ts';
+import { createReplicateFunctions, type PluginFunctions } from './replicate-functions.ts';
 
 const FUNCTION_NAMES = ['replicate', 'sync'] as const;
 

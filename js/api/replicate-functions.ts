@@ -1,7 +1,7 @@
 // The plugin's `PouchDB.replicate` and `PouchDB.sync`. Like the built-in functions, they return
 // their emitter synchronously. The replication itself starts afterwards.
-import { Log } from '../core/log.js';
-import { StatsCollector } from '../core/stats.js';
+import { Log } from '../core/log.ts';
+import { StatsCollector } from '../core/stats.ts';
 import {
   type Callback,
   type DatabaseArgument,
@@ -12,18 +12,18 @@ import {
   type ReplicateFunctions,
   type ReplicateOptions,
   type SyncOptions,
-} from '../pouchdb-internals/members.js';
+} from '../pouchdb-internals/members.ts';
 import {
   type NormalizedOptions,
   normalizeOptions,
   whyInvalid,
-} from '../pouchdb-internals/replication-options.js';
-import type { Options } from '../public-types.js';
-import { defineEmitterClasses } from '../replication/emitters.js';
-import type { Call, CallDirection } from '../replication/extension.js';
-import { type StartParams, startReplication } from '../replication/replication-group.js';
-import { EXTENSIONS } from './extensions.js';
-import { rememberBuiltinCall } from './verify.js';
+} from '../pouchdb-internals/replication-options.ts';
+import type { Options } from '../public-types.ts';
+import { defineEmitterClasses } from '../replication/emitters.ts';
+import type { Call, CallDirection } from '../replication/extension.ts';
+import { type StartParams, startReplication } from '../replication/replication-group.ts';
+import { EXTENSIONS } from './extensions.ts';
+import { rememberBuiltinCall } from './verify.ts';
 
 export type PluginFunctions = Record<keyof ReplicateFunctions, ReplicateFunction>;
 

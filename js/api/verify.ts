@@ -1,25 +1,25 @@
 // Implements the exported `verify()`, which is given two databases instead of a replication.
 // index.ts documents it.
-import { Log } from '../core/log.js';
-import { LocalDatabase } from '../databases/local/local-database.js';
-import { assertLocal, assertRemote, assertValid } from '../extensions/pending/find-pending.js';
-import { compareDatabases } from '../extensions/verify/comparison.js';
-import { assertVerifyOptions } from '../extensions/verify/options.js';
-import { planRepair } from '../extensions/verify/repair-guard.js';
+import { Log } from '../core/log.ts';
+import { LocalDatabase } from '../databases/local/local-database.ts';
+import { assertLocal, assertRemote, assertValid } from '../extensions/pending/find-pending.ts';
+import { compareDatabases } from '../extensions/verify/comparison.ts';
+import { assertVerifyOptions } from '../extensions/verify/options.ts';
+import { planRepair } from '../extensions/verify/repair-guard.ts';
 import {
   rememberSetup,
   type StartedReplication,
   storeSetup,
-} from '../extensions/verify/sync-setups.js';
+} from '../extensions/verify/sync-setups.ts';
 import {
   type DatabaseArgument,
   type DatabaseOptions,
   type PouchConstructor,
   type PouchInstance,
-} from '../pouchdb-internals/members.js';
-import { normalizeOptions } from '../pouchdb-internals/replication-options.js';
-import type { VerifyResult } from '../public-types.js';
-import { isUrl } from '../util/url.js';
+} from '../pouchdb-internals/members.ts';
+import { normalizeOptions } from '../pouchdb-internals/replication-options.ts';
+import type { VerifyResult } from '../public-types.ts';
+import { isUrl } from '../util/url.ts';
 
 export async function verify(
   db: unknown,

@@ -1,7 +1,7 @@
 // The plugin's error class, and the functions that create and inspect errors.
-import type { ErrorCode } from '../public-types.js';
-import { getNumber, getString, isRecord, isString } from '../util/guards.js';
-import { canonicalUrl } from '../util/url.js';
+import type { ErrorCode } from '../public-types.ts';
+import { getNumber, getString, isRecord, isString } from '../util/guards.ts';
+import { canonicalUrl } from '../util/url.ts';
 
 /** CouchDB's reason for a failed login (couch_httpd_auth). Only this 401 counts toward a lockout. */
 const WRONG_PASSWORD_REASON = 'Name or password is incorrect.';

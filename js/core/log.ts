@@ -1,8 +1,8 @@
 // Writes diagnostic messages to the app's `logger`. Without that option, only warnings about the
 // app's setup are written, to the console.
-import type { Logger } from '../public-types.js';
-import { getNumber, getProperty, getString } from '../util/guards.js';
-import { callListener } from '../util/listeners.js';
+import type { Logger } from '../public-types.ts';
+import { getNumber, getProperty, getString } from '../util/guards.ts';
+import { callListener } from '../util/listeners.ts';
 
 export class Log {
   readonly #logger: Logger | undefined;

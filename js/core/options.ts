@@ -1,7 +1,7 @@
 // Validation and defaults of the plugin's options. public-types.ts documents them.
-import type { Options } from '../public-types.js';
-import { clone, withoutUndefined } from '../util/clone.js';
-import { hasMethod, isArray, isNumber, isRecord, isString } from '../util/guards.js';
+import type { Options } from '../public-types.ts';
+import { clone, withoutUndefined } from '../util/clone.ts';
+import { hasMethod, isArray, isNumber, isRecord, isString } from '../util/guards.ts';
 
 /**
  * Parallel requests for documents. Two keep the uplink and the downlink busy, while two wait for

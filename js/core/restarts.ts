@@ -1,6 +1,6 @@
 // The reasons for which a replication ends its attempt, and starts another one from the checkpoint.
 // The app is not told of a restart, and the counters of its events continue.
-import { FastSyncError } from './errors.js';
+import { FastSyncError } from './errors.ts';
 
 interface RestartRule {
   message: string;

@@ -1,5 +1,5 @@
 // Collects the statistics of one direction of a replication, for `fastSync.stats`.
-import type { Stats } from '../public-types.js';
+import type { Stats } from '../public-types.ts';
 
 export class StatsCollector {
   readonly #startedAt = performance.now();

@@ -1,6 +1,6 @@
 // A database as the place where checkpoints are stored. Both ends of a replication have this role.
-import type { Doc, NewDoc } from '../protocol/types.js';
-import type { Database } from './database.js';
+import type { Doc, NewDoc } from '../protocol/types.ts';
+import type { Database } from './database.ts';
 
 export interface CheckpointDatabase extends Database {
   /** An app that has replaced `put` expects to see a checkpoint for every batch. */

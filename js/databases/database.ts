@@ -2,11 +2,11 @@
 // and remote-database.ts adds what only a server has. open.ts chooses the implementation.
 //
 // An optional member is absent if a database has no use for it.
-import type { Log } from '../core/log.js';
-import type { Liveness } from '../http/liveness.js';
-import type { RequestFailures, RequestKind } from '../http/request-failures.js';
-import type { MethodName } from '../pouchdb-internals/builtin-code.js';
-import type { PouchInstance } from '../pouchdb-internals/members.js';
+import type { Log } from '../core/log.ts';
+import type { Liveness } from '../http/liveness.ts';
+import type { RequestFailures, RequestKind } from '../http/request-failures.ts';
+import type { MethodName } from '../pouchdb-internals/builtin-code.ts';
+import type { PouchInstance } from '../pouchdb-internals/members.ts';
 
 export interface RepeatOptions {
   kind: RequestKind;

@@ -1,22 +1,22 @@
 // Opens a PouchDB instance as a database, and chooses its route. The planned one needs a server, the
 // engine, and methods that are PouchDB's own. Everything else takes the plain one.
-import { messageOf } from '../core/errors.js';
-import type { Log } from '../core/log.js';
-import type { StatsCollector } from '../core/stats.js';
-import { loadEngine } from '../engine/load-engine.js';
-import { detectPouchBuild } from '../platform/environment.js';
-import { getHttpOrigin } from '../pouchdb-internals/builtin-code.js';
-import type { PouchInstance } from '../pouchdb-internals/members.js';
-import type { Options } from '../public-types.js';
-import { resolveEndpoint } from './common/private-adapter.js';
-import { CouchDatabase } from './couch/couch-database.js';
-import { findBypassedCode, Server } from './couch/server/server.js';
-import type { Database } from './database.js';
-import { LocalDatabase } from './local/local-database.js';
-import { PlainDatabase } from './plain/plain-database.js';
-import type { RemoteDatabase } from './remote-database.js';
-import type { Source } from './source.js';
-import type { Target } from './target.js';
+import { messageOf } from '../core/errors.ts';
+import type { Log } from '../core/log.ts';
+import type { StatsCollector } from '../core/stats.ts';
+import { loadEngine } from '../engine/load-engine.ts';
+import { detectPouchBuild } from '../platform/environment.ts';
+import { getHttpOrigin } from '../pouchdb-internals/builtin-code.ts';
+import type { PouchInstance } from '../pouchdb-internals/members.ts';
+import type { Options } from '../public-types.ts';
+import { resolveEndpoint } from './common/private-adapter.ts';
+import { CouchDatabase } from './couch/couch-database.ts';
+import { findBypassedCode, Server } from './couch/server/server.ts';
+import type { Database } from './database.ts';
+import { LocalDatabase } from './local/local-database.ts';
+import { PlainDatabase } from './plain/plain-database.ts';
+import type { RemoteDatabase } from './remote-database.ts';
+import type { Source } from './source.ts';
+import type { Target } from './target.ts';
 
 /** A database in all its roles, with the members that only its owner calls. */
 export type OpenDatabase = Source &

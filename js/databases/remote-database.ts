@@ -1,7 +1,7 @@
 // What a server has on either route, besides its roles.
-import type { Liveness } from '../http/liveness.js';
-import type { DatabaseInfo, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.js';
-import type { Database } from './database.js';
+import type { Liveness } from '../http/liveness.ts';
+import type { DatabaseInfo, NewDoc, RevsDiff, RevsDiffRequest } from '../protocol/types.ts';
+import type { Database } from './database.ts';
 
 export interface RemoteDatabase extends Database {
   readonly liveness: Liveness;

@@ -1,14 +1,14 @@
 // The database from which a replication reads.
-import type { DatabaseInfo, Doc, RevisionRef, Seq } from '../protocol/types.js';
-import type { CheckpointDatabase } from './checkpoint-database.js';
-import type { ChangesReader, FeedOptions } from './common/changes-reader.js';
+import type { DatabaseInfo, Doc, RevisionRef, Seq } from '../protocol/types.ts';
+import type { CheckpointDatabase } from './checkpoint-database.ts';
+import type { ChangesReader, FeedOptions } from './common/changes-reader.ts';
 import type {
   DownloadContext,
   Downloader,
   DownloaderOptions,
   Refresh,
   RefreshOptions,
-} from './common/downloader.js';
+} from './common/downloader.ts';
 
 export interface Source extends CheckpointDatabase {
   /** Whether the app has replaced or wrapped `changes`, and so may hide or transform rows. */

@@ -1,14 +1,14 @@
 // The database to which a replication writes.
-import type { Method } from '../pouchdb-internals/members.js';
-import type { DiffFunction } from '../protocol/diff-result.js';
-import type { Doc, LackingFiles } from '../protocol/types.js';
-import type { CheckpointDatabase } from './checkpoint-database.js';
+import type { Method } from '../pouchdb-internals/members.ts';
+import type { DiffFunction } from '../protocol/diff-result.ts';
+import type { Doc, LackingFiles } from '../protocol/types.ts';
+import type { CheckpointDatabase } from './checkpoint-database.ts';
 import type {
   LookupRequest,
   RequestObservers,
   TransferSettings,
   WriteFunction,
-} from './common/write.js';
+} from './common/write.ts';
 
 export interface Target extends CheckpointDatabase {
   /** The app's own `revsDiff` may exclude documents, so it has to see every change. */

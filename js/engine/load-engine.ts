@@ -2,16 +2,16 @@
 // module that imports the engine's code, and the React Native build replaces it.
 import { type Bindings, createBindings, type Engine } from '../../pkg/engine.js';
 import { gzippedBase64 } from '../../pkg/engine-bytes.js';
-import { messageOf } from '../core/errors.js';
-import { Log } from '../core/log.js';
-import { base64ToBytes, getTextCodecs } from '../platform/binary.js';
-import { hasWebAssembly, isNodeBuild } from '../platform/environment.js';
-import { gunzip } from '../platform/gzip.js';
-import type { WasmSource } from '../public-types.js';
-import { resolveWithin } from '../util/async.js';
-import { isString } from '../util/guards.js';
-import { guardExports, hasTrapped } from './trap-guard.js';
-import { getWasmSource } from './wasm-source.js';
+import { messageOf } from '../core/errors.ts';
+import { Log } from '../core/log.ts';
+import { base64ToBytes, getTextCodecs } from '../platform/binary.ts';
+import { hasWebAssembly, isNodeBuild } from '../platform/environment.ts';
+import { gunzip } from '../platform/gzip.ts';
+import type { WasmSource } from '../public-types.ts';
+import { resolveWithin } from '../util/async.ts';
+import { isString } from '../util/guards.ts';
+import { guardExports, hasTrapped } from './trap-guard.ts';
+import { getWasmSource } from './wasm-source.ts';
 
 export type EngineClass = typeof Engine;
 

@@ -1,10 +1,10 @@
 // Holds the planner of each remote database. It lives as long as the app's PouchDB instance, so all
 // replications through that instance share what it has learned about the link.
 import type { Clock, Engine } from '../../pkg/engine.js';
-import { RestartRequiredError } from '../core/restarts.js';
-import { startTimeout } from '../platform/timers.js';
-import { getLoadedEngine } from './load-engine.js';
-import { onTrap } from './trap-guard.js';
+import { RestartRequiredError } from '../core/restarts.ts';
+import { startTimeout } from '../platform/timers.ts';
+import { getLoadedEngine } from './load-engine.ts';
+import { onTrap } from './trap-guard.ts';
 
 /** Without jobs, a planner refers to nothing but the clock, and the garbage collector frees it. */
 const planners = new WeakMap<object, Engine>();

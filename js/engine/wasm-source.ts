@@ -1,5 +1,5 @@
 // Holds the `wasm` option of `fastSync.with()` until the engine is loaded.
-import type { WasmSource } from '../public-types.js';
+import type { WasmSource } from '../public-types.ts';
 
 let wasmSource: WasmSource | undefined;
 

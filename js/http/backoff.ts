@@ -1,5 +1,5 @@
 // The one backoff of a replication: the delay before it tries again what keeps failing.
-import type { Log } from '../core/log.js';
+import type { Log } from '../core/log.ts';
 
 /** Returns the next delay in milliseconds, given the previous one, or 0 after a success. */
 export type Backoff = (previousDelayMs: number) => number;

@@ -1,20 +1,20 @@
 // Reads response bodies. Features are detected on each response, because it may come from the
 // platform, node-fetch or the app's own `fetch`.
-import { badShapeError, type RequestContext, requestError, statusError } from '../core/errors.js';
-import { type Bytes, isBytes } from '../platform/binary.js';
-import { isBun, yieldToEventLoop } from '../platform/environment.js';
-import { whenSettled } from '../util/async.js';
-import { getProperty, hasMethod, isRecord } from '../util/guards.js';
-import { parseJsonObject } from '../util/json.js';
-import { type EarlyResults, ResultsParser } from './results-parser.js';
-import { retryAfterOf } from './retry-after.js';
+import { badShapeError, type RequestContext, requestError, statusError } from '../core/errors.ts';
+import { type Bytes, isBytes } from '../platform/binary.ts';
+import { isBun, yieldToEventLoop } from '../platform/environment.ts';
+import { whenSettled } from '../util/async.ts';
+import { getProperty, hasMethod, isRecord } from '../util/guards.ts';
+import { parseJsonObject } from '../util/json.ts';
+import { type EarlyResults, ResultsParser } from './results-parser.ts';
+import { retryAfterOf } from './retry-after.ts';
 import {
   MAX_BODY_BYTES,
   MAX_ERROR_PAGE_BYTES,
   MAX_LIST_BYTES,
   ResponseTooLargeError,
-} from './size-limits.js';
-import type { HttpResponse } from './types.js';
+} from './size-limits.ts';
+import type { HttpResponse } from './types.ts';
 
 /** Is called whenever part of a body arrives. */
 export type ProgressCallback = (byteCount: number) => void;

@@ -1,8 +1,8 @@
 // PouchDB's adapter has no timeout for bodies, so the client reads them under its own.
-import { requestError } from '../core/errors.js';
-import { parseJsonObject } from '../util/json.js';
-import { retryAfterOf } from './retry-after.js';
-import type { HttpResponse } from './types.js';
+import { requestError } from '../core/errors.ts';
+import { parseJsonObject } from '../util/json.ts';
+import { retryAfterOf } from './retry-after.ts';
+import type { HttpResponse } from './types.ts';
 
 /** A response whose body is in memory, and can be read any number of times. */
 export class BufferedResponse implements HttpResponse {

@@ -1,20 +1,20 @@
 // The HTTP client of one remote database. It is installed as the `fetch` of a PouchDB adapter.
-import { abortedError, type RequestContext } from '../core/errors.js';
-import type { StatsCollector } from '../core/stats.js';
-import { unrefTimer } from '../platform/environment.js';
-import { startTimeout } from '../platform/timers.js';
-import { createAbortController, onAbort, whenSettled } from '../util/async.js';
-import { CutoffError, streamText } from './body.js';
-import { BufferedResponse } from './buffered-response.js';
-import { closeDeadConnections } from './connection-check.js';
-import { Deadline } from './deadline.js';
-import type { Liveness } from './liveness.js';
-import { LockoutGuard } from './lockout-guard.js';
-import { withSlotRevocation } from './longpoll-slots.js';
-import { withLiveness, withLockoutGuard } from './middleware.js';
-import { withWaitForStart } from './server-start.js';
-import { isLocalDocUrl, type Transport } from './transport.js';
-import type { AdapterInit, ClientInit, HttpResponse, Send } from './types.js';
+import { abortedError, type RequestContext } from '../core/errors.ts';
+import type { StatsCollector } from '../core/stats.ts';
+import { unrefTimer } from '../platform/environment.ts';
+import { startTimeout } from '../platform/timers.ts';
+import { createAbortController, onAbort, whenSettled } from '../util/async.ts';
+import { CutoffError, streamText } from './body.ts';
+import { BufferedResponse } from './buffered-response.ts';
+import { closeDeadConnections } from './connection-check.ts';
+import { Deadline } from './deadline.ts';
+import type { Liveness } from './liveness.ts';
+import { LockoutGuard } from './lockout-guard.ts';
+import { withSlotRevocation } from './longpoll-slots.ts';
+import { withLiveness, withLockoutGuard } from './middleware.ts';
+import { withWaitForStart } from './server-start.ts';
+import { isLocalDocUrl, type Transport } from './transport.ts';
+import type { AdapterInit, ClientInit, HttpResponse, Send } from './types.ts';
 
 /** The grace period of a request that has timed out, as a multiple of the idle timeout. */
 const ABORT_GRACE_FACTOR = 8;

@@ -4,8 +4,8 @@
 // A page cannot close them itself, but browsers close one when its request is aborted. So probes with
 // short timeouts go first, and all requests to that origin wait for them. They have the credentials
 // of the replication, because anonymous requests use other connections, and count as failed logins.
-import type { Liveness } from './liveness.js';
-import type { LockoutGuard } from './lockout-guard.js';
+import type { Liveness } from './liveness.ts';
+import type { LockoutGuard } from './lockout-guard.ts';
 
 /** The timeouts of a check's probes, one for each HTTP/1.1 connection that a browser keeps. */
 const CHECK_TIMEOUTS_MS = [500, 1_000, 2_000, 500, 500, 500];

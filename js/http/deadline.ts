@@ -3,13 +3,13 @@
 // The browser's connection pool, a proxy or the app's `fetch` may queue a request behind earlier
 // ones, also those of other databases. It is not stalled while that queue moves. The wait is bounded,
 // because later requests and the heartbeats of a feed do not count.
-import { abortedError, type RequestContext, requestError } from '../core/errors.js';
-import { MAX_TIMER_MS } from '../core/options.js';
-import { unrefTimer } from '../platform/environment.js';
-import { startTimeout, type Timer } from '../platform/timers.js';
-import { onAbort } from '../util/async.js';
-import { originOf } from '../util/url.js';
-import { ResponseTooLargeError } from './size-limits.js';
+import { abortedError, type RequestContext, requestError } from '../core/errors.ts';
+import { MAX_TIMER_MS } from '../core/options.ts';
+import { unrefTimer } from '../platform/environment.ts';
+import { startTimeout, type Timer } from '../platform/timers.ts';
+import { onAbort } from '../util/async.ts';
+import { originOf } from '../util/url.ts';
+import { ResponseTooLargeError } from './size-limits.ts';
 
 /** What a request shows about the queue of its origin. Times are values of `performance.now()`. */
 interface QueueEntry {

@@ -1,6 +1,6 @@
 // Classifies the errors of all requests, including the engine's.
-import { hasStatus, inspectError, isDenial } from '../core/errors.js';
-import { getNumber, isRecord } from '../util/guards.js';
+import { hasStatus, inspectError, isDenial } from '../core/errors.ts';
+import { getNumber, isRecord } from '../util/guards.ts';
 
 export type ErrorClass =
   /** There was no response. */

@@ -1,18 +1,18 @@
 // Whether the server of one database is alive, on either route: whether it responds, may still be
 // starting, or has dead connections. Every request reports its outcome here. If the outcomes leave
 // it open, a probe asks.
-import { requestError } from '../core/errors.js';
-import type { Log } from '../core/log.js';
-import { DEFAULT_STALL_TIMEOUT_MS } from '../core/options.js';
-import { isNodeBuild } from '../platform/environment.js';
-import { onAbort, resolveWithin, sleep, whenSettled } from '../util/async.js';
-import { getProperty } from '../util/guards.js';
-import { originOf } from '../util/url.js';
-import { hasQueueMovedSince } from './deadline.js';
-import { isTimeout, responseStatusOf } from './error-classes.js';
-import { closeIdleConnections } from './node-agent.js';
-import type { RequestFailures } from './request-failures.js';
-import type { RequestSettings } from './types.js';
+import { requestError } from '../core/errors.ts';
+import type { Log } from '../core/log.ts';
+import { DEFAULT_STALL_TIMEOUT_MS } from '../core/options.ts';
+import { isNodeBuild } from '../platform/environment.ts';
+import { onAbort, resolveWithin, sleep, whenSettled } from '../util/async.ts';
+import { getProperty } from '../util/guards.ts';
+import { originOf } from '../util/url.ts';
+import { hasQueueMovedSince } from './deadline.ts';
+import { isTimeout, responseStatusOf } from './error-classes.ts';
+import { closeIdleConnections } from './node-agent.ts';
+import type { RequestFailures } from './request-failures.ts';
+import type { RequestSettings } from './types.ts';
 
 /** The server is probed once it has been silent for this share of the `stallTimeout` option. */
 export const SILENCE_SHARE = 0.8;

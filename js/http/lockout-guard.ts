@@ -1,8 +1,8 @@
 // Keeps the requests of one call from locking the account. CouchDB 3.5 locks an account after five
 // failed logins, and every request with a wrong password counts as one. So requests with a password
 // are sent one at a time until it has been accepted, and none is sent after it has been rejected.
-import { startTimeout } from '../platform/timers.js';
-import { Notifier, onAbort, throwIfAborted } from '../util/async.js';
+import { startTimeout } from '../platform/timers.ts';
+import { Notifier, onAbort, throwIfAborted } from '../util/async.ts';
 
 /**
  * Limit on the requests that may still get a 401, one below CouchDB's lockout threshold. A password

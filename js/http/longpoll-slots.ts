@@ -6,13 +6,13 @@
 //
 // The remaining connection may be taken for minutes, by an upload that shows no progress. Requests
 // that are queued behind it would time out, so they interrupt some of the long polls first.
-import { globals, isNodeBuild } from '../platform/environment.js';
-import { startTimeout } from '../platform/timers.js';
-import { onAbort } from '../util/async.js';
-import { getString } from '../util/guards.js';
-import { originOf } from '../util/url.js';
-import { holdLock } from '../util/web-locks.js';
-import type { Send } from './types.js';
+import { globals, isNodeBuild } from '../platform/environment.ts';
+import { startTimeout } from '../platform/timers.ts';
+import { onAbort } from '../util/async.ts';
+import { getString } from '../util/guards.ts';
+import { originOf } from '../util/url.ts';
+import { holdLock } from '../util/web-locks.ts';
+import type { Send } from './types.ts';
 
 /** All but one of the browser's connections. */
 const MAX_LONG_POLLS = 5;

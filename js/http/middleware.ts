@@ -1,10 +1,10 @@
 // Steps of the HTTP client. Each takes the function that sends a request, and returns another one.
-import { isWrongPassword } from '../core/errors.js';
-import { readText, responseError } from './body.js';
-import { BufferedResponse } from './buffered-response.js';
-import type { Liveness } from './liveness.js';
-import type { LockoutGuard } from './lockout-guard.js';
-import { createHeadersLike, type Send } from './types.js';
+import { isWrongPassword } from '../core/errors.ts';
+import { readText, responseError } from './body.ts';
+import { BufferedResponse } from './buffered-response.ts';
+import type { Liveness } from './liveness.ts';
+import type { LockoutGuard } from './lockout-guard.ts';
+import { createHeadersLike, type Send } from './types.ts';
 
 /**
  * Sends a request once the guard allows it, and tells the guard about its credentials.

@@ -1,9 +1,9 @@
 // Keep-alive connections in Node. Without an agent, PouchDB's `fetch` opens one for each request.
 import type { Agent, AgentOptions, ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
-import { getNodeModule } from '../platform/environment.js';
-import { getProperty } from '../util/guards.js';
-import { isConnectingAgent, SpareConnections } from './spare-connections.js';
+import { getNodeModule } from '../platform/environment.ts';
+import { getProperty } from '../util/guards.ts';
+import { isConnectingAgent, SpareConnections } from './spare-connections.ts';
 
 /** An agent with the members that Node does not document, or that are replaced here. */
 interface NodeAgent extends Agent {

@@ -2,8 +2,8 @@
 //
 // Such a function has only ever seen PouchDB's requests. Capacitor's turns binary bodies into text,
 // and an app's may encrypt JSON bodies and pass all others on.
-import { globals } from '../platform/environment.js';
-import type { HttpResponse } from './types.js';
+import { globals } from '../platform/environment.ts';
+import type { HttpResponse } from './types.ts';
 
 /**
  * Whether the global `fetch` is implemented in JavaScript, or shadowed by another function. Sentry

@@ -1,8 +1,8 @@
 // Follows the failed requests of one direction of a replication while the planner repeats them. It
 // tells the app of a failure that lasts, and counts those during which a server may have been restored.
-import { hasStatus } from '../core/errors.js';
-import { startTimeout, type Timer } from '../platform/timers.js';
-import { mayBeOutage } from './error-classes.js';
+import { hasStatus } from '../core/errors.ts';
+import { startTimeout, type Timer } from '../platform/timers.ts';
+import { mayBeOutage } from './error-classes.ts';
 
 /** The time for quiet repeats. With it, the app is told within five seconds. */
 const QUIET_MS = 4_000;

@@ -5,9 +5,9 @@
 // A body that arrives quickly and is not too large is never scanned, and goes to `JSON.parse` in
 // one piece. Until it is parsed, it is kept as bytes, which do not fill the JavaScript heap. Each
 // byte is scanned at most once.
-import { type Bytes, createTextDecoder } from '../platform/binary.js';
-import { isNodeBuild } from '../platform/environment.js';
-import { isArray } from '../util/guards.js';
+import { type Bytes, createTextDecoder } from '../platform/binary.ts';
+import { isNodeBuild } from '../platform/environment.ts';
+import { isArray } from '../util/guards.ts';
 
 /**
  * How often complete elements are delivered. A filtered feed may send one row every few seconds.

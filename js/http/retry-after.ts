@@ -1,5 +1,5 @@
 // Reads the delay that a server asks for.
-import { getNumber, getProperty, isString } from '../util/guards.js';
+import { getNumber, getProperty, isString } from '../util/guards.ts';
 
 /** If the server asks for a longer delay, the attempt fails. It equals the planner's limit. */
 export const MAX_RETRY_DELAY_MS = 60_000;

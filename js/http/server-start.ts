@@ -7,13 +7,13 @@
 //
 // A dead connection looks the same. So a probe asks over another one before a request would time out.
 // If the server responds to that, timeouts apply again, and the planner repeats the request.
-import { MAX_TIMER_MS } from '../core/options.js';
-import { startInterval, type Timer } from '../platform/timers.js';
-import { Notifier } from '../util/async.js';
-import { markAsNetworkError } from './error-classes.js';
-import { type Liveness, PROBE_SHARE, SILENCE_SHARE } from './liveness.js';
-import type { LockoutGuard } from './lockout-guard.js';
-import type { Send } from './types.js';
+import { MAX_TIMER_MS } from '../core/options.ts';
+import { startInterval, type Timer } from '../platform/timers.ts';
+import { Notifier } from '../util/async.ts';
+import { markAsNetworkError } from './error-classes.ts';
+import { type Liveness, PROBE_SHARE, SILENCE_SHARE } from './liveness.ts';
+import type { LockoutGuard } from './lockout-guard.ts';
+import type { Send } from './types.ts';
 
 /** A host may pass on every probe once it has started. With the first requests, four may fail to log in. */
 const MAX_PROBES_WITH_PASSWORD = 2;

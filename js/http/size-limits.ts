@@ -1,10 +1,10 @@
 // How much of a response is read. A broken server or proxy may send an endless one, which would
 // otherwise end the process. The limits apply after HTTP's decompression, and are far above real
 // responses, because a document that exceeds them can never be pulled.
-import { FastSyncError } from '../core/errors.js';
-import type { Attachment } from '../protocol/types.js';
-import { getNumber } from '../util/guards.js';
-import { canonicalUrl } from '../util/url.js';
+import { FastSyncError } from '../core/errors.ts';
+import type { Attachment } from '../protocol/types.ts';
+import { getNumber } from '../util/guards.ts';
+import { canonicalUrl } from '../util/url.ts';
 
 const MIB = 1024 * 1024;
 

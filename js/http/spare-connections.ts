@@ -2,10 +2,10 @@
 // Their handshakes then overlap the first request, which has to succeed before others are sent.
 import type { Agent, ClientRequestArgs } from 'node:http';
 import type { Socket } from 'node:net';
-import { unrefTimer } from '../platform/environment.js';
-import { startTimeout } from '../platform/timers.js';
-import { getProperty } from '../util/guards.js';
-import { MAX_UNCONFIRMED_REQUESTS } from './lockout-guard.js';
+import { unrefTimer } from '../platform/environment.ts';
+import { startTimeout } from '../platform/timers.ts';
+import { getProperty } from '../util/guards.ts';
+import { MAX_UNCONFIRMED_REQUESTS } from './lockout-guard.ts';
 
 /**
  * The requests that follow the login, and one more. Otherwise, a download that starts just before

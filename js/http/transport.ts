@@ -1,12 +1,12 @@
 // The lowest layer of the HTTP client. It sends one request with the app's `fetch` if there is one,
 // otherwise with PouchDB's `fetch` in Node, and with the global `fetch` elsewhere.
-import { inspectError, networkError, type RequestContext } from '../core/errors.js';
-import { isNodeBuild } from '../platform/environment.js';
-import { canStreamText } from './body.js';
-import { markAsNetworkError } from './error-classes.js';
-import { closeIdleConnections, getAgentSelector } from './node-agent.js';
-import { isGlobalFetchReplaced, isRebuiltResponse } from './replaced-fetch.js';
-import type { Fetch, FetchInit, HttpResponse, RequestSettings } from './types.js';
+import { inspectError, networkError, type RequestContext } from '../core/errors.ts';
+import { isNodeBuild } from '../platform/environment.ts';
+import { canStreamText } from './body.ts';
+import { markAsNetworkError } from './error-classes.ts';
+import { closeIdleConnections, getAgentSelector } from './node-agent.ts';
+import { isGlobalFetchReplaced, isRebuiltResponse } from './replaced-fetch.ts';
+import type { Fetch, FetchInit, HttpResponse, RequestSettings } from './types.ts';
 
 type AbortableInit = FetchInit & { signal: AbortSignal };
 

@@ -1,9 +1,9 @@
 // Requests and responses as they pass between PouchDB's HTTP adapter, the plugin and `fetch`.
 import type { EngineFetch } from '../../pkg/engine.js';
-import type { RequestContext } from '../core/errors.js';
-import type { BinaryData, Bytes } from '../platform/binary.js';
-import type { Deadline } from './deadline.js';
-import type { EarlyResults } from './results-parser.js';
+import type { RequestContext } from '../core/errors.ts';
+import type { BinaryData, Bytes } from '../platform/binary.ts';
+import type { Deadline } from './deadline.ts';
+import type { EarlyResults } from './results-parser.ts';
 
 /** JSON, as text or gzipped. */
 export type RequestBody = string | Bytes;

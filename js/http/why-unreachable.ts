@@ -1,10 +1,10 @@
 // Finds out why a page cannot reach a server. Browsers report an outage, a CORS error and a CSP
 // violation the same way, but a few small requests can distinguish them.
-import { globals } from '../platform/environment.js';
-import { startTimeout } from '../platform/timers.js';
-import type { UnreachableReason, WhyUnreachableOptions } from '../public-types.js';
-import { onAbort, sleep } from '../util/async.js';
-import { isGlobalFetchReplaced } from './replaced-fetch.js';
+import { globals } from '../platform/environment.ts';
+import { startTimeout } from '../platform/timers.ts';
+import type { UnreachableReason, WhyUnreachableOptions } from '../public-types.ts';
+import { onAbort, sleep } from '../util/async.ts';
+import { isGlobalFetchReplaced } from './replaced-fetch.ts';
 
 /** The limit for all requests together. It bounds how long an error report can be delayed. */
 const TIMEOUT_MS = 15_000;

@@ -1,9 +1,9 @@
 // Translates PouchDB's `batch_size` and `batches_limit`, with which apps limit its memory use. Its
 // replicator stops reading the feed while `batches_limit` batches are waiting (`getChanges` in
 // pouchdb-replication).
-import { BUILTIN_BATCH_SIZE } from '../core/options.js';
-import type { ReplicateOptions } from '../pouchdb-internals/members.js';
-import type { TransferContext } from './context.js';
+import { BUILTIN_BATCH_SIZE } from '../core/options.ts';
+import type { ReplicateOptions } from '../pouchdb-internals/members.ts';
+import type { TransferContext } from './context.ts';
 
 /** Limit on changes that are read but not yet taken. It is one full page of a server's feed. */
 const MAX_QUEUED_CHANGES = 4_000;

@@ -1,26 +1,26 @@
 // One page of changes on its way to the target. Its diff and its documents are requested in
 // advance, so `diff()` and `transfer()` rarely have to wait for them.
-import { FastSyncError, isDenial, throwIfSet } from '../core/errors.js';
-import { BUILTIN_BATCH_SIZE } from '../core/options.js';
-import type { ChangesPage } from '../databases/common/changes-reader.js';
-import type { FetchJob, FetchResult, Undelivered } from '../databases/common/downloader.js';
-import { findRemovals } from '../databases/common/removals.js';
-import { isFailure, type WriteResult } from '../databases/common/write.js';
-import { WriteGroups } from '../databases/common/write-groups.js';
-import type { Database } from '../databases/database.js';
-import { isPermanent } from '../http/error-classes.js';
-import { yieldToEventLoop } from '../platform/environment.js';
-import type { DiffResult } from '../protocol/diff-result.js';
-import { isDesignDocId } from '../protocol/paths.js';
-import { docsToLeaves, groupLeaves, revisionOf } from '../protocol/revisions.js';
-import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
-import { getProperty } from '../util/guards.js';
-import { canonicalUrl } from '../util/url.js';
-import { writesWholeBatches } from './batch-limits.js';
-import type { TransferContext } from './context.js';
-import type { SkippedChanges } from './skipped-changes.js';
-import type { Stages } from './stages.js';
-import { forEachPart, type Transfer, type TransferWriteOptions } from './transfer.js';
+import { FastSyncError, isDenial, throwIfSet } from '../core/errors.ts';
+import { BUILTIN_BATCH_SIZE } from '../core/options.ts';
+import type { ChangesPage } from '../databases/common/changes-reader.ts';
+import type { FetchJob, FetchResult, Undelivered } from '../databases/common/downloader.ts';
+import { findRemovals } from '../databases/common/removals.ts';
+import { isFailure, type WriteResult } from '../databases/common/write.ts';
+import { WriteGroups } from '../databases/common/write-groups.ts';
+import type { Database } from '../databases/database.ts';
+import { isPermanent } from '../http/error-classes.ts';
+import { yieldToEventLoop } from '../platform/environment.ts';
+import type { DiffResult } from '../protocol/diff-result.ts';
+import { isDesignDocId } from '../protocol/paths.ts';
+import { docsToLeaves, groupLeaves, revisionOf } from '../protocol/revisions.ts';
+import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../protocol/types.ts';
+import { getProperty } from '../util/guards.ts';
+import { canonicalUrl } from '../util/url.ts';
+import { writesWholeBatches } from './batch-limits.ts';
+import type { TransferContext } from './context.ts';
+import type { SkippedChanges } from './skipped-changes.ts';
+import type { Stages } from './stages.ts';
+import { forEachPart, type Transfer, type TransferWriteOptions } from './transfer.ts';
 
 /** The source reports a revision as missing that its feed has listed. It may list another by now. */
 export class MissingRevisionError extends FastSyncError {

@@ -1,9 +1,9 @@
 // What the stages of a pipeline have in common.
-import type { DownloadContext } from '../databases/common/downloader.js';
-import type { TransferSettings } from '../databases/common/write.js';
-import type { Source } from '../databases/source.js';
-import type { Target } from '../databases/target.js';
-import type { HookList } from './hooks.js';
+import type { DownloadContext } from '../databases/common/downloader.ts';
+import type { TransferSettings } from '../databases/common/write.ts';
+import type { Source } from '../databases/source.ts';
+import type { Target } from '../databases/target.ts';
+import type { HookList } from './hooks.ts';
 
 /** One direction of a replication, between two opened databases. */
 export interface TransferContext extends DownloadContext, TransferSettings {

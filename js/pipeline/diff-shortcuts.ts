@@ -1,15 +1,15 @@
 // Skips a diff in two cases: the target was empty or nearly so a moment ago, or the local feed ends
 // with a few kB of edits. After a wrong guess, the target ignores the revisions that it has.
-import { builtinReadSize } from '../core/options.js';
-import { totalStubBytes } from '../databases/common/attachments.js';
-import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.js';
-import type { RevisionSet } from '../protocol/revision-set.js';
-import { attachmentsOf, leavesOfAll } from '../protocol/revisions.js';
-import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Doc } from '../protocol/types.js';
-import { utf8Length } from '../util/json.js';
-import { maxQueuedChangesOf } from './batch-limits.js';
-import type { TransferContext } from './context.js';
+import { builtinReadSize } from '../core/options.ts';
+import { totalStubBytes } from '../databases/common/attachments.ts';
+import { allMissing, type DiffFunction, type DiffResult } from '../protocol/diff-result.ts';
+import type { RevisionSet } from '../protocol/revision-set.ts';
+import { attachmentsOf, leavesOfAll } from '../protocol/revisions.ts';
+import { seqNumber } from '../protocol/sequences.ts';
+import type { Change, Doc } from '../protocol/types.ts';
+import { utf8Length } from '../util/json.ts';
+import { maxQueuedChangesOf } from './batch-limits.ts';
+import type { TransferContext } from './context.ts';
 
 /** Up to this many changes look like edits by a person, rather than like an import. */
 const MAX_SMALL_BATCH_CHANGES = 50;

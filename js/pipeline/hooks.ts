@@ -4,11 +4,11 @@
 // Hooks run one after the other, in the order of the extensions. All but `onEvent` and `wrapUpload`
 // are awaited, and one that throws fails the attempt. `afterWrite`, `onDoubt` and `onEvent` may be
 // called after the attempt has ended, because what they report has happened nevertheless.
-import type { ChangesPage } from '../databases/common/changes-reader.js';
-import type { DownloadEvent } from '../databases/common/downloader.js';
-import type { SendUpload, WriteResult } from '../databases/common/write.js';
-import type { DiffResult } from '../protocol/diff-result.js';
-import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.js';
+import type { ChangesPage } from '../databases/common/changes-reader.ts';
+import type { DownloadEvent } from '../databases/common/downloader.ts';
+import type { SendUpload, WriteResult } from '../databases/common/write.ts';
+import type { DiffResult } from '../protocol/diff-result.ts';
+import type { Change, Doc, RevisionRef, Seq } from '../protocol/types.ts';
 
 type Done = Promise<void> | void;
 

@@ -1,34 +1,34 @@
 // Prepares the batches of one pass in advance. It reads pages of the changes feed, compares them
 // with the target and prefetches their documents, while earlier batches are still being written.
 // The caller takes one batch after the other, so documents are written in the order of the feed.
-import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.js';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../core/options.ts';
 import {
   type ChangesPage,
   type ChangesReader,
   type FeedControls,
   type FeedPage,
   FIRST_PAGE_ROWS,
-} from '../databases/common/changes-reader.js';
+} from '../databases/common/changes-reader.ts';
 import {
   type DownloaderOptions,
   type FetchJob,
   type FetchResult,
   withWholeDocuments,
-} from '../databases/common/downloader.js';
-import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.js';
-import { isMainThread, yieldToEventLoop } from '../platform/environment.js';
-import { hasOpenIndex } from '../pouchdb-internals/indexes.js';
-import { isLive } from '../pouchdb-internals/members.js';
+} from '../databases/common/downloader.ts';
+import { maxBufferBytesOf, maxReadTargetOf } from '../databases/common/read-sizer.ts';
+import { isMainThread, yieldToEventLoop } from '../platform/environment.ts';
+import { hasOpenIndex } from '../pouchdb-internals/indexes.ts';
+import { isLive } from '../pouchdb-internals/members.ts';
 import {
   type ChangesOptions,
   createChangeFilter,
   includesDocs,
   toChangesOptions,
-} from '../protocol/changes.js';
-import type { DiffResult } from '../protocol/diff-result.js';
-import { toChange } from '../protocol/revisions.js';
-import { seqNumber } from '../protocol/sequences.js';
-import type { Change, FeedRow, RawFeedRow, Seq } from '../protocol/types.js';
+} from '../protocol/changes.ts';
+import type { DiffResult } from '../protocol/diff-result.ts';
+import { toChange } from '../protocol/revisions.ts';
+import { seqNumber } from '../protocol/sequences.ts';
+import type { Change, FeedRow, RawFeedRow, Seq } from '../protocol/types.ts';
 import {
   awaitLater,
   createDeferred,
@@ -36,16 +36,16 @@ import {
   sleep,
   throwIfAborted,
   whenSettled,
-} from '../util/async.js';
-import { chunksOf } from '../util/lists.js';
-import { Batch } from './batch.js';
-import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './batch-limits.js';
-import type { TransferContext } from './context.js';
-import { type DiffHints, DiffShortcuts } from './diff-shortcuts.js';
-import { PushWindow } from './push-window.js';
-import type { SkippedChanges } from './skipped-changes.js';
-import type { Stages } from './stages.js';
-import { Transfer } from './transfer.js';
+} from '../util/async.ts';
+import { chunksOf } from '../util/lists.ts';
+import { Batch } from './batch.ts';
+import { batchSizeOf, maxQueuedChangesOf, writesWholeBatches } from './batch-limits.ts';
+import type { TransferContext } from './context.ts';
+import { type DiffHints, DiffShortcuts } from './diff-shortcuts.ts';
+import { PushWindow } from './push-window.ts';
+import type { SkippedChanges } from './skipped-changes.ts';
+import type { Stages } from './stages.ts';
+import { Transfer } from './transfer.ts';
 
 /** The share of `maxBufferBytes` that is left for fetching if the feed includes documents. */
 const FETCH_BUFFER_SHARE = 3 / 4;

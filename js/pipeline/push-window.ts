@@ -1,9 +1,9 @@
 // Limits how far the backlog of a push is read ahead. The checkpoint only moves between batches, so
 // an app that is closed loses the diffs of all unfinished ones. On a slow uplink, it could spend
 // each visit on repeating them.
-import { BUILTIN_BATCH_SIZE } from '../core/options.js';
-import type { Target } from '../databases/target.js';
-import type { DiffResult } from '../protocol/diff-result.js';
+import { BUILTIN_BATCH_SIZE } from '../core/options.ts';
+import type { Target } from '../databases/target.ts';
+import type { DiffResult } from '../protocol/diff-result.ts';
 
 /** The time that a batch may spend on transferring data. It is a fraction of a short visit. */
 const WINDOW_MS = 3_000;

@@ -1,7 +1,7 @@
 // The changes that the first pass of an attempt has skipped, in the order of the feed. No checkpoint
 // passes them, so the list ends with its attempt. It only saves the second pass a read of the feed.
-import { generationOf } from '../protocol/revisions.js';
-import type { Change } from '../protocol/types.js';
+import { generationOf } from '../protocol/revisions.ts';
+import type { Change } from '../protocol/types.ts';
 
 /** Bounds the memory. At this number, the first pass waits for the second. */
 const MAX_SKIPPED_CHANGES = 120_000;

@@ -1,8 +1,8 @@
 // The parts of a pipeline that outlive an attempt, so that the next attempt keeps their state, such
 // as the adapted request sizes.
-import type { DiffFunction } from '../protocol/diff-result.js';
-import type { TransferContext } from './context.js';
-import { DocumentWriter } from './writer.js';
+import type { DiffFunction } from '../protocol/diff-result.ts';
+import type { TransferContext } from './context.ts';
+import { DocumentWriter } from './writer.ts';
 
 export interface Stages {
   readonly diff: DiffFunction;

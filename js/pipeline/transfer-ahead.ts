@@ -1,13 +1,13 @@
 // A pass over a selection of changes, ahead of the attempt. It does not advance the checkpoint, so
 // whatever fails or is skipped here arrives with the others.
-import { throwIfSet } from '../core/errors.js';
-import { leavesOfAll, revisionOf } from '../protocol/revisions.js';
-import type { Change, RevisionRef } from '../protocol/types.js';
-import { createChildController } from '../util/async.js';
-import type { TransferContext } from './context.js';
-import { Pipeline } from './pipeline.js';
-import { SkippedChanges } from './skipped-changes.js';
-import type { Stages } from './stages.js';
+import { throwIfSet } from '../core/errors.ts';
+import { leavesOfAll, revisionOf } from '../protocol/revisions.ts';
+import type { Change, RevisionRef } from '../protocol/types.ts';
+import { createChildController } from '../util/async.ts';
+import type { TransferContext } from './context.ts';
+import { Pipeline } from './pipeline.ts';
+import { SkippedChanges } from './skipped-changes.ts';
+import type { Stages } from './stages.ts';
 
 /** More documents ahead of the feed take so long that a list should show some of them earlier. */
 const MAX_UNPAUSED_CHANGES = 300;

@@ -8,16 +8,16 @@ import type {
   FetchResult,
   Refresh,
   RefreshOptions,
-} from '../databases/common/downloader.js';
-import type { SendUpload, WriteRequest, WriteResult } from '../databases/common/write.js';
-import type { WriteGroups } from '../databases/common/write-groups.js';
-import { isRemote } from '../databases/remote-database.js';
-import type { RevisionSet } from '../protocol/revision-set.js';
-import type { Change, Doc, DocLeaves, RevisionRef } from '../protocol/types.js';
-import { throwIfAborted } from '../util/async.js';
-import type { TransferContext } from './context.js';
-import type { Stages } from './stages.js';
-import type { WriteCallbacks } from './writer.js';
+} from '../databases/common/downloader.ts';
+import type { SendUpload, WriteRequest, WriteResult } from '../databases/common/write.ts';
+import type { WriteGroups } from '../databases/common/write-groups.ts';
+import { isRemote } from '../databases/remote-database.ts';
+import type { RevisionSet } from '../protocol/revision-set.ts';
+import type { Change, Doc, DocLeaves, RevisionRef } from '../protocol/types.ts';
+import { throwIfAborted } from '../util/async.ts';
+import type { TransferContext } from './context.ts';
+import type { Stages } from './stages.ts';
+import type { WriteCallbacks } from './writer.ts';
 
 /** These only apply to a local source. */
 export interface FetchOptions extends Pick<RefreshOptions, 'startSeq' | 'onReplaced'> {

@@ -5,14 +5,14 @@ import {
   type WriteRequest,
   type WriteResult,
   WriteTally,
-} from '../databases/common/write.js';
-import type { Method } from '../pouchdb-internals/members.js';
-import { isWrapped } from '../pouchdb-internals/wrappers.js';
-import { RevisionSet } from '../protocol/revision-set.js';
-import { revisionOf } from '../protocol/revisions.js';
-import type { BulkDocsResult, Doc, LackingFiles, RevisionRef } from '../protocol/types.js';
-import { isPlainObject } from '../util/clone.js';
-import type { TransferContext } from './context.js';
+} from '../databases/common/write.ts';
+import type { Method } from '../pouchdb-internals/members.ts';
+import { isWrapped } from '../pouchdb-internals/wrappers.ts';
+import { RevisionSet } from '../protocol/revision-set.ts';
+import { revisionOf } from '../protocol/revisions.ts';
+import type { BulkDocsResult, Doc, LackingFiles, RevisionRef } from '../protocol/types.ts';
+import { isPlainObject } from '../util/clone.ts';
+import type { TransferContext } from './context.ts';
 
 /** The result repeats their news. */
 export interface WriteCallbacks {

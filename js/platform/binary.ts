@@ -1,5 +1,5 @@
 // Binary data in the form that PouchDB uses on this platform: `Buffer` in Node, `Blob` elsewhere.
-import { getNodeModule, globals, isNodeBuild } from './environment.js';
+import { getNodeModule, globals, isNodeBuild } from './environment.ts';
 
 export type Bytes = Uint8Array<ArrayBuffer>;
 

@@ -1,8 +1,8 @@
 // Reports browser events after which a waiting replication should retry at once: the network has
 // changed, the page has become visible, or the device has woken from sleep. Node has no such
 // events.
-import { globals, isNodeBuild } from './environment.js';
-import { captureZone, startInterval } from './timers.js';
+import { globals, isNodeBuild } from './environment.ts';
+import { captureZone, startInterval } from './timers.ts';
 
 /** Interval of the timer that detects sleep. Long enough not to affect battery life. */
 const SLEEP_CHECK_INTERVAL_MS = 30_000;

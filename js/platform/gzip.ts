@@ -1,6 +1,6 @@
 // Compresses and decompresses gzip data.
-import { type Bytes, encodeUtf8, isBytes } from './binary.js';
-import { getNodeModule } from './environment.js';
+import { type Bytes, encodeUtf8, isBytes } from './binary.ts';
+import { getNodeModule } from './environment.ts';
 
 /** Up to this size, decompressing synchronously is faster than using Node's thread pool. */
 const MAX_SYNC_BYTES = 256 * 1024;

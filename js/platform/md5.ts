@@ -1,7 +1,7 @@
 // Computes MD5 hashes, natively in Node and with a library elsewhere. Web Crypto has no MD5.
 import { md5 } from '@noble/hashes/legacy.js';
-import { type BinaryData, byteLengthOf, type Bytes, readBytes } from './binary.js';
-import { getNodeModule } from './environment.js';
+import { type BinaryData, byteLengthOf, type Bytes, readBytes } from './binary.ts';
+import { getNodeModule } from './environment.ts';
 
 /** A `Blob` is hashed in slices of this size, so that each takes only a few milliseconds. */
 const SLICE_BYTES = 1024 * 1024;

@@ -5,17 +5,17 @@
 // functions, which hide it, and a proxy or another bound function looks exactly the same. So they
 // are recorded while the database is opened, and are later compared by identity. In case of doubt,
 // code counts as the app's, which only costs time.
-import { isSupportedRuntime } from '../platform/environment.js';
-import { clone } from '../util/clone.js';
-import { getProperty } from '../util/guards.js';
-import { HttpSetup } from './http-setup.js';
+import { isSupportedRuntime } from '../platform/environment.ts';
+import { clone } from '../util/clone.ts';
+import { getProperty } from '../util/guards.ts';
+import { HttpSetup } from './http-setup.ts';
 import {
   type Adapter,
   type DatabaseOptions,
   getCorePrototype,
   type PouchConstructor,
   type PouchInstance,
-} from './members.js';
+} from './members.ts';
 
 /** The methods that pouchdb-core gives every database. */
 export const CORE_METHODS = [

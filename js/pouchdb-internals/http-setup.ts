@@ -3,8 +3,8 @@
 // PouchDB creates a missing remote database on the first use of an instance, and never again
 // (`setup` in pouchdb-adapter-http). The plugin's requests bypass the instance, so the app's first
 // own call would recreate a database that was deleted since.
-import { clone } from '../util/clone.js';
-import type { DatabaseOptions } from './members.js';
+import { clone } from '../util/clone.ts';
+import type { DatabaseOptions } from './members.ts';
 
 export class HttpSetup {
   #isComplete = false;

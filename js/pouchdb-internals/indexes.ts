@@ -4,11 +4,11 @@
 // follow each other without a gap, it never gets there. See `updateViewInQueue` in
 // pouchdb-abstract-mapreduce. `activeTasks` is of no use here: it does not name the database, and
 // version 7 lacks it.
-import type { Doc } from '../protocol/types.js';
-import { createChildController, onAbort, sleep, whenSettled } from '../util/async.js';
-import { getString } from '../util/guards.js';
-import { reserveListeners } from './listener-limit.js';
-import type { PouchInstance } from './members.js';
+import type { Doc } from '../protocol/types.ts';
+import { createChildController, onAbort, sleep, whenSettled } from '../util/async.ts';
+import { getString } from '../util/guards.ts';
+import { reserveListeners } from './listener-limit.ts';
+import type { PouchInstance } from './members.ts';
 
 /** The time for an app to react to a write. The built-in replicator's gaps on 4G are as long. */
 const MAX_QUERY_DELAY_MS = 300;

@@ -2,7 +2,7 @@
 //
 // Each replication and each call of `db.changes()` listens for `destroyed`, and an emitter warns
 // about more than ten listeners. So the limit is raised while the plugin uses the instance.
-import type { EventEmitter } from './members.js';
+import type { EventEmitter } from './members.ts';
 
 /** A live feed listens for `destroyed`, and so does the query that it runs after each write. */
 export const LISTENERS_PER_FEED = 2;

@@ -1,8 +1,8 @@
 // The members of PouchDB that the plugin uses, including private ones, as of PouchDB 7.3 to 9.0.
 // The published type definitions omit the private members, and require the app's document type.
-import type { AdapterInit, Fetch, HttpResponse } from '../http/types.js';
-import type { BinaryData } from '../platform/binary.js';
-import type { ChangesOptions, FeedOptions } from '../protocol/changes.js';
+import type { AdapterInit, Fetch, HttpResponse } from '../http/types.ts';
+import type { BinaryData } from '../platform/binary.ts';
+import type { ChangesOptions, FeedOptions } from '../protocol/changes.ts';
 import type {
   BulkDocsResult,
   BulkGetEntry,
@@ -15,9 +15,9 @@ import type {
   RevsDiff,
   RevsDiffRequest,
   Seq,
-} from '../protocol/types.js';
-import { hasMethod } from '../util/guards.js';
-import type { Listener } from '../util/listeners.js';
+} from '../protocol/types.ts';
+import { hasMethod } from '../util/guards.ts';
+import type { Listener } from '../util/listeners.ts';
 
 export type Callback<T = unknown> = (error: unknown, result?: T) => void;
 

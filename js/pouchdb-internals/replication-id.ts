@@ -9,7 +9,7 @@ import type {
   PouchConstructor,
   ReplicateOptions,
   ReplicationStub,
-} from './members.js';
+} from './members.ts';
 
 export interface ReplicationIdParams {
   PouchDB: PouchConstructor;

@@ -3,11 +3,11 @@
 //
 // The rules are those of `replicateWrapper`, `sync`, `replicate` and `backOff` in
 // pouchdb-replication. What `db.changes()` then does to a filter is in protocol/changes.ts.
-import { resolveOptions } from '../core/options.js';
-import type { Options } from '../public-types.js';
-import { clone, isPlainObject } from '../util/clone.js';
-import { isArray, isRecord, isString } from '../util/guards.js';
-import type { ReplicateOptions, SyncOptions } from './members.js';
+import { resolveOptions } from '../core/options.ts';
+import type { Options } from '../public-types.ts';
+import { clone, isPlainObject } from '../util/clone.ts';
+import { isArray, isRecord, isString } from '../util/guards.ts';
+import type { ReplicateOptions, SyncOptions } from './members.ts';
 
 /** Limit on `batch_size` and `batches_limit`. It keeps counts well within the engine's 32 bits. */
 const MAX_COUNT = 1_000_000;

@@ -2,13 +2,13 @@
 // and crypto-pouch. Each of their handlers receives the method below it, so the same handlers can
 // be applied around this plugin's implementation of a method. Any other wrapper counts as a
 // replacement, and is called as it is.
-import { isMissingRevision } from '../core/errors.js';
-import { docsOf } from '../protocol/bulk-get-results.js';
-import { revisionKey, revisionOf } from '../protocol/revisions.js';
-import type { BulkGetResult, BulkGetRow, Doc } from '../protocol/types.js';
-import { getProperty } from '../util/guards.js';
-import { flatMap } from '../util/lists.js';
-import { getBuiltinMethod, type MethodName } from './builtin-code.js';
+import { isMissingRevision } from '../core/errors.ts';
+import { docsOf } from '../protocol/bulk-get-results.ts';
+import { revisionKey, revisionOf } from '../protocol/revisions.ts';
+import type { BulkGetResult, BulkGetRow, Doc } from '../protocol/types.ts';
+import { getProperty } from '../util/guards.ts';
+import { flatMap } from '../util/lists.ts';
+import { getBuiltinMethod, type MethodName } from './builtin-code.ts';
 import type {
   ArgsOf,
   BulkGetQuery,
@@ -19,7 +19,7 @@ import type {
   V5Handler,
   WrappableMethods,
   WrappableName,
-} from './members.js';
+} from './members.ts';
 
 /** Applies the handlers of one wrapper around a method. */
 type Layer<Name extends WrappableName> = (inner: Method<Name>) => Method<Name>;

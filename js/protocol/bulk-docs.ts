@@ -1,10 +1,10 @@
 // Prepares `_bulk_docs` requests, and checks their responses against them.
 // See https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-docs
-import { badShapeError, inspectError, type RequestContext } from '../core/errors.js';
-import { getNumber, getString, isArray, isRecord } from '../util/guards.js';
-import { isDesignDocId } from './paths.js';
-import { attachmentsOf, revisionOf } from './revisions.js';
-import type { Attachment, BulkDocsResult, Doc, WholeDocument } from './types.js';
+import { badShapeError, inspectError, type RequestContext } from '../core/errors.ts';
+import { getNumber, getString, isArray, isRecord } from '../util/guards.ts';
+import { isDesignDocId } from './paths.ts';
+import { attachmentsOf, revisionOf } from './revisions.ts';
+import type { Attachment, BulkDocsResult, Doc, WholeDocument } from './types.ts';
 
 /** The fields of an attachment that PouchDB uploads (`cleanDocs` in pouchdb-core). */
 const UPLOADED_FIELDS = ['data', 'digest', 'content_type', 'length', 'revpos', 'stub'];

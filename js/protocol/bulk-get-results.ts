@@ -1,9 +1,9 @@
 // Validates `_bulk_get` responses, and matches their results to the requested revisions.
 // See https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-get
-import { badShapeError, isMissingRevision, type RequestContext } from '../core/errors.js';
-import { getProperty, getString, isArrayOf, isRecord, isString } from '../util/guards.js';
-import { descendsFrom } from './revisions.js';
-import type { BulkGetResult, BulkGetRow, Doc, RevisionRef } from './types.js';
+import { badShapeError, isMissingRevision, type RequestContext } from '../core/errors.ts';
+import { getProperty, getString, isArrayOf, isRecord, isString } from '../util/guards.ts';
+import { descendsFrom } from './revisions.ts';
+import type { BulkGetResult, BulkGetRow, Doc, RevisionRef } from './types.ts';
 
 /** What a response says about one requested revision. */
 export type RevisionOutcome =

@@ -1,9 +1,9 @@
 // Builds requests for a changes feed the way PouchDB does, and validates the responses.
 // See https://docs.couchdb.org/en/stable/api/database/changes.html
-import { clone } from '../util/clone.js';
-import { getNumber, getProperty, isArray, isArrayOf, isRecord, isString } from '../util/guards.js';
-import { formatSeq, isSeq } from './sequences.js';
-import type { Doc, FeedRow, RawFeedRow, Seq } from './types.js';
+import { clone } from '../util/clone.ts';
+import { getNumber, getProperty, isArray, isArrayOf, isRecord, isString } from '../util/guards.ts';
+import { formatSeq, isSeq } from './sequences.ts';
+import type { Doc, FeedRow, RawFeedRow, Seq } from './types.ts';
 
 type QueryValue = string | number | boolean;
 

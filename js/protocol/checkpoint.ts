@@ -1,9 +1,9 @@
 // The format of checkpoint documents, as pouchdb-checkpointer writes them. The plugin and PouchDB's
 // built-in replicator can continue from each other's checkpoints.
 // See https://docs.couchdb.org/en/stable/replication/protocol.html#find-common-ancestry
-import { getString, isArray, isRecord } from '../util/guards.js';
-import { seqNumber } from './sequences.js';
-import type { NewDoc, Seq } from './types.js';
+import { getString, isArray, isRecord } from '../util/guards.ts';
+import { seqNumber } from './sequences.ts';
+import type { NewDoc, Seq } from './types.ts';
 
 /** The number of sessions in a document's history, as in PouchDB. */
 const MAX_HISTORY_LENGTH = 5;

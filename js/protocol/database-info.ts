@@ -1,7 +1,7 @@
 // Reads the responses to `GET /` and `GET /db`.
-import { getNumber, getProperty, getString } from '../util/guards.js';
-import { isSeq, seqNumber } from './sequences.js';
-import type { DatabaseInfo } from './types.js';
+import { getNumber, getProperty, getString } from '../util/guards.ts';
+import { isSeq, seqNumber } from './sequences.ts';
+import type { DatabaseInfo } from './types.ts';
 
 /** What a server reports about itself at `GET /`. */
 export interface ServerInfo {

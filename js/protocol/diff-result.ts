@@ -1,9 +1,9 @@
 // The result of comparing rows of a feed with a target.
-import { badShapeError, type RequestContext } from '../core/errors.js';
-import { getProperty, isArray, isRecord, isString } from '../util/guards.js';
-import { RevisionSet } from './revision-set.js';
-import { createDictionary, isReplicable, leavesOfAll, missingRevisionsOf } from './revisions.js';
-import type { BulkDocsResult, DocLeaves, RevisionRef, RevsDiff, RevsDiffRequest } from './types.js';
+import { badShapeError, type RequestContext } from '../core/errors.ts';
+import { getProperty, isArray, isRecord, isString } from '../util/guards.ts';
+import { RevisionSet } from './revision-set.ts';
+import { createDictionary, isReplicable, leavesOfAll, missingRevisionsOf } from './revisions.ts';
+import type { BulkDocsResult, DocLeaves, RevisionRef, RevsDiff, RevsDiffRequest } from './types.ts';
 
 export interface DiffResult {
   /** In the order in which to write them. */

@@ -1,5 +1,5 @@
 // A set of revisions. It is indexed by document ID, so a lookup builds no key.
-import type { RevisionRef } from './types.js';
+import type { RevisionRef } from './types.ts';
 
 const NO_REVISIONS: readonly RevisionRef[] = [];
 

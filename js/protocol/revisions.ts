@@ -1,7 +1,7 @@
 // Conversions between documents, changes, diffs and lists of revisions.
-import { hash } from '../util/hash.js';
-import { flatMap, groupBy } from '../util/lists.js';
-import { isDesignDocId } from './paths.js';
+import { hash } from '../util/hash.ts';
+import { flatMap, groupBy } from '../util/lists.ts';
+import { isDesignDocId } from './paths.ts';
 import type {
   Attachment,
   Change,
@@ -13,7 +13,7 @@ import type {
   RevsDiff,
   RevsDiffRequest,
   WholeDocument,
-} from './types.js';
+} from './types.ts';
 
 /** Returns a key that identifies a revision in maps and sets. */
 export function revisionKey({ id, rev }: RevisionRef): string {

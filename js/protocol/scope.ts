@@ -1,7 +1,7 @@
 // A scope identifies the set of documents that a replication covers. Scopes are stored, so their
 // format must not change.
-import { hash } from '../util/hash.js';
-import { type FeedOptions, toChangesOptions } from './changes.js';
+import { hash } from '../util/hash.ts';
+import { type FeedOptions, toChangesOptions } from './changes.ts';
 
 /** The scope of a replication without a filter. */
 export const UNFILTERED_SCOPE = 'all';

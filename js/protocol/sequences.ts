@@ -1,6 +1,6 @@
 // The few things that can be read from an otherwise opaque sequence.
-import { isArray, isNumber, isRecord, isString } from '../util/guards.js';
-import type { Seq } from './types.js';
+import { isArray, isNumber, isRecord, isString } from '../util/guards.ts';
+import type { Seq } from './types.ts';
 
 export function isSeq(value: unknown): value is Seq {
   return isString(value) || isNumber(value) || isRecord(value);

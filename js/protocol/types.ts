@@ -1,7 +1,7 @@
 // The data types of CouchDB's replication protocol. Field names in snake case are defined by
 // CouchDB.
 // See https://docs.couchdb.org/en/stable/replication/protocol.html
-import type { BinaryData } from '../platform/binary.js';
+import type { BinaryData } from '../platform/binary.ts';
 
 /**
  * A position in a changes feed. It is a number in local databases, an opaque string in CouchDB 2

@@ -1,8 +1,8 @@
 // Maintains the entry of a replication in `PouchDB.activeTasks`, which exists since PouchDB 8.
-import type { Source } from '../databases/source.js';
-import { seqNumber } from '../protocol/sequences.js';
-import type { Seq } from '../protocol/types.js';
-import { canonicalUrl } from '../util/url.js';
+import type { Source } from '../databases/source.ts';
+import { seqNumber } from '../protocol/sequences.ts';
+import type { Seq } from '../protocol/types.ts';
+import { canonicalUrl } from '../util/url.ts';
 
 export class ActiveTask {
   readonly #source: Source;

@@ -3,9 +3,9 @@
 // Ending an attempt aborts its signal, and nothing that it does afterwards has any effect. That
 // cannot lose a document: whatever it has read but not written is read again from the checkpoint. A
 // write is the exception. Its documents are in the target, so an interruption waits for their events.
-import type { Log } from '../core/log.js';
-import { type RestartReason, RestartRequiredError } from '../core/restarts.js';
-import { createAbortController, createDeferred, throwIfAborted } from '../util/async.js';
+import type { Log } from '../core/log.ts';
+import { type RestartReason, RestartRequiredError } from '../core/restarts.ts';
+import { createAbortController, createDeferred, throwIfAborted } from '../util/async.ts';
 
 export type Step =
   'starting' | 'reading' | 'diffing' | 'fetching' | 'writing' | 'checkpointing' | 'completing';

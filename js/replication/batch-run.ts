@@ -1,13 +1,13 @@
 // Takes one batch of either pass through its steps: diff, fetch and write. It emits their events, and
 // calls their hooks.
-import { throwIfSet } from '../core/errors.js';
-import type { Batch } from '../pipeline/batch.js';
-import type { TransferContext } from '../pipeline/context.js';
-import { copyIfPlain, failedWrite } from '../pipeline/writer.js';
-import type { Doc, Seq } from '../protocol/types.js';
-import { throwIfAborted } from '../util/async.js';
-import type { Attempt, Step } from './attempt.js';
-import type { ReplicationEvents } from './events.js';
+import { throwIfSet } from '../core/errors.ts';
+import type { Batch } from '../pipeline/batch.ts';
+import type { TransferContext } from '../pipeline/context.ts';
+import { copyIfPlain, failedWrite } from '../pipeline/writer.ts';
+import type { Doc, Seq } from '../protocol/types.ts';
+import { throwIfAborted } from '../util/async.ts';
+import type { Attempt, Step } from './attempt.ts';
+import type { ReplicationEvents } from './events.ts';
 
 export interface BatchRunOptions {
   batch: Batch;

@@ -3,11 +3,11 @@
 // That is needed if a wrapper of `db.changes()` withholds or delays events. The built-in replicator
 // accepts an event for as long as it runs, which is much longer than the plugin would. The plugin
 // cannot tell a late event from one that never comes, so it could only lose a document or expose it.
-import type { BuiltinReplication } from '../pouchdb-internals/members.js';
-import { withoutUndefined } from '../util/clone.js';
-import type { Direction } from './direction.js';
-import type { Counters } from './emitters.js';
-import type { ReplicationResult } from './events.js';
+import type { BuiltinReplication } from '../pouchdb-internals/members.ts';
+import { withoutUndefined } from '../util/clone.ts';
+import type { Direction } from './direction.ts';
+import type { Counters } from './emitters.ts';
+import type { ReplicationResult } from './events.ts';
 
 /** The events of pouchdb-replication that have no counters. */
 const PLAIN_EVENTS = ['active', 'paused', 'denied', 'checkpoint'];

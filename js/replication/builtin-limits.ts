@@ -1,9 +1,9 @@
 // Makes the plain route fall back to PouchDB's batch size, and to one request at a time. It does so
 // when it may be throttled, and after any failure in a backlog, because an error rarely shows that a
 // limit has caused it.
-import { isPlainRemote } from '../databases/open.js';
-import { isFetchFailure, isThrottled } from '../http/error-classes.js';
-import type { TransferContext } from '../pipeline/context.js';
+import { isPlainRemote } from '../databases/open.ts';
+import { isFetchFailure, isThrottled } from '../http/error-classes.ts';
+import type { TransferContext } from '../pipeline/context.ts';
 
 /** How far an attempt had got when it failed. */
 export interface AttemptProgress {

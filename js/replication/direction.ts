@@ -1,30 +1,30 @@
 // The state of one direction of a replication that outlives its attempts.
-import { isPlainRemote } from '../databases/open.js';
-import type { Source } from '../databases/source.js';
-import type { Target } from '../databases/target.js';
-import type { RequestFailures } from '../http/request-failures.js';
-import type { TransferContext } from '../pipeline/context.js';
-import { HookList, type Outcome } from '../pipeline/hooks.js';
-import { createStages, type Stages } from '../pipeline/stages.js';
+import { isPlainRemote } from '../databases/open.ts';
+import type { Source } from '../databases/source.ts';
+import type { Target } from '../databases/target.ts';
+import type { RequestFailures } from '../http/request-failures.ts';
+import type { TransferContext } from '../pipeline/context.ts';
+import { HookList, type Outcome } from '../pipeline/hooks.ts';
+import { createStages, type Stages } from '../pipeline/stages.ts';
 import {
   type BuiltinReplication,
   isLive,
   type ReplicateOptions,
-} from '../pouchdb-internals/members.js';
-import { isRelativeSeq, seqNumber } from '../protocol/sequences.js';
-import type { Seq } from '../protocol/types.js';
-import { ActiveTask } from './active-task.js';
-import type { Attempt } from './attempt.js';
-import { BuiltinLimits } from './builtin-limits.js';
-import { OutageProbe } from './checkpoints/outage-probe.js';
-import { OwnCheckpoint } from './checkpoints/own-checkpoint.js';
-import { RestoreDetector } from './checkpoints/restore-detector.js';
-import type { Replication } from './emitters.js';
-import type { AttemptView, Call, CallDirection, Extension } from './extension.js';
-import type { FeedDeferral } from './feed-deferral.js';
-import type { PulledRevisions } from './pulled-revisions.js';
-import type { PushPosition } from './push-position.js';
-import type { ServerPair } from './server-pair.js';
+} from '../pouchdb-internals/members.ts';
+import { isRelativeSeq, seqNumber } from '../protocol/sequences.ts';
+import type { Seq } from '../protocol/types.ts';
+import { ActiveTask } from './active-task.ts';
+import type { Attempt } from './attempt.ts';
+import { BuiltinLimits } from './builtin-limits.ts';
+import { OutageProbe } from './checkpoints/outage-probe.ts';
+import { OwnCheckpoint } from './checkpoints/own-checkpoint.ts';
+import { RestoreDetector } from './checkpoints/restore-detector.ts';
+import type { Replication } from './emitters.ts';
+import type { AttemptView, Call, CallDirection, Extension } from './extension.ts';
+import type { FeedDeferral } from './feed-deferral.ts';
+import type { PulledRevisions } from './pulled-revisions.ts';
+import type { PushPosition } from './push-position.ts';
+import type { ServerPair } from './server-pair.ts';
 
 /** What a direction needs from its call, and so from the other direction of a `sync`. */
 export interface Group {

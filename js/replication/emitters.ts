@@ -1,17 +1,17 @@
 // The objects that `replicate()` and `sync()` return. They behave like PouchDB's classes of the
 // same names (pouchdb-replication). They are created synchronously, before the replicator
 // starts.
-import { captureZone } from '../platform/timers.js';
-import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb-internals/listener-limit.js';
+import { captureZone } from '../platform/timers.ts';
+import { LISTENERS_PER_FEED, reserveListeners } from '../pouchdb-internals/listener-limit.ts';
 import type {
   Callback,
   EventEmitter,
   EventEmitterClass,
   PouchInstance,
-} from '../pouchdb-internals/members.js';
-import type { BulkDocsResult, Seq } from '../protocol/types.js';
-import { getProperty, isRecord } from '../util/guards.js';
-import { callListener, type Listener } from '../util/listeners.js';
+} from '../pouchdb-internals/members.ts';
+import type { BulkDocsResult, Seq } from '../protocol/types.ts';
+import { getProperty, isRecord } from '../util/guards.ts';
+import { callListener, type Listener } from '../util/listeners.ts';
 
 /** The counters of PouchDB's replication results. They start again after a failure. */
 export interface Counters {

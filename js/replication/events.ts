@@ -1,15 +1,15 @@
 // Emits the events of one direction of a replication as PouchDB's replicator does, in its order, and
 // keeps their counters. See `replicate` in pouchdb-replication.
-import { inspectError, isDenial } from '../core/errors.js';
-import type { ChangesPage } from '../databases/common/changes-reader.js';
-import { isFailure, type WriteResult } from '../databases/common/write.js';
-import { isNetworkError, markAsNetworkError } from '../http/error-classes.js';
-import type { HookEvent } from '../pipeline/hooks.js';
-import { RevisionSet } from '../protocol/revision-set.js';
-import { revisionOf } from '../protocol/revisions.js';
-import type { BulkDocsResult, Doc, Seq } from '../protocol/types.js';
-import { isRecord } from '../util/guards.js';
-import { type Counters, createCounters, type Replication } from './emitters.js';
+import { inspectError, isDenial } from '../core/errors.ts';
+import type { ChangesPage } from '../databases/common/changes-reader.ts';
+import { isFailure, type WriteResult } from '../databases/common/write.ts';
+import { isNetworkError, markAsNetworkError } from '../http/error-classes.ts';
+import type { HookEvent } from '../pipeline/hooks.ts';
+import { RevisionSet } from '../protocol/revision-set.ts';
+import { revisionOf } from '../protocol/revisions.ts';
+import type { BulkDocsResult, Doc, Seq } from '../protocol/types.ts';
+import { isRecord } from '../util/guards.ts';
+import { type Counters, createCounters, type Replication } from './emitters.ts';
 
 export interface ReplicationResult extends Counters {
   ok: boolean;

@@ -1,16 +1,16 @@
 // The seam between a replication and its extensions. The core keeps documents safe with none of
 // them, and imports none. api/extensions.ts lists them, and pipeline/hooks.ts has their hooks.
-import type { StatsCollector } from '../core/stats.js';
-import type { TransferContext } from '../pipeline/context.js';
-import type { Hooks } from '../pipeline/hooks.js';
+import type { StatsCollector } from '../core/stats.ts';
+import type { TransferContext } from '../pipeline/context.ts';
+import type { Hooks } from '../pipeline/hooks.ts';
 import type {
   EventEmitter,
   PouchInstance,
   ReplicateOptions,
-} from '../pouchdb-internals/members.js';
-import type { Options } from '../public-types.js';
-import type { Replication } from './emitters.js';
-import type { ServerPair } from './server-pair.js';
+} from '../pouchdb-internals/members.ts';
+import type { Options } from '../public-types.ts';
+import type { Replication } from './emitters.ts';
+import type { ServerPair } from './server-pair.ts';
 
 /**
  * @example

@@ -3,11 +3,11 @@
 // A live feed reads every pulled document back, and the next write waits for that. It makes a first
 // visit with 5,000 notes on cable 16 % slower, and the push writes checkpoints without any upload.
 // No change is skipped: the push reads all of them at the end, and whenever the app writes anything.
-import type { StatsCollector } from '../core/stats.js';
-import type { LocalDatabase } from '../databases/local/local-database.js';
-import { seqNumber } from '../protocol/sequences.js';
-import type { Seq } from '../protocol/types.js';
-import { Notifier, whenSettled } from '../util/async.js';
+import type { StatsCollector } from '../core/stats.ts';
+import type { LocalDatabase } from '../databases/local/local-database.ts';
+import { seqNumber } from '../protocol/sequences.ts';
+import type { Seq } from '../protocol/types.ts';
+import { Notifier, whenSettled } from '../util/async.ts';
 
 /** How often the database is checked for changes that the pull has not written. */
 const POLL_INTERVAL_MS = 200;

@@ -4,29 +4,29 @@
 //
 // The first pass may skip large files and echoes. From the end of the feed on, a second pass transfers
 // those, alongside the first. No checkpoint passes a change before that.
-import { throwIfSet } from '../core/errors.js';
-import { BUILTIN_BATCH_SIZE } from '../core/options.js';
-import { RestartRequiredError } from '../core/restarts.js';
-import { isPlainRemote } from '../databases/open.js';
-import { concernsAllRequests } from '../http/error-classes.js';
-import { type Batch, MissingRevisionError } from '../pipeline/batch.js';
-import { batchSizeOf } from '../pipeline/batch-limits.js';
-import type { TransferContext } from '../pipeline/context.js';
-import type { Advance } from '../pipeline/hooks.js';
-import { Pipeline } from '../pipeline/pipeline.js';
-import type { SkippedChanges } from '../pipeline/skipped-changes.js';
-import { startInterval } from '../platform/timers.js';
-import { isLive } from '../pouchdb-internals/members.js';
-import { seqNumber } from '../protocol/sequences.js';
-import type { Change, Seq } from '../protocol/types.js';
-import { awaitLater, createChildController, onAbort, throwIfAborted } from '../util/async.js';
-import { getProperty } from '../util/guards.js';
-import type { Attempt, Step } from './attempt.js';
-import { BatchRun } from './batch-run.js';
-import { type Checkpointer, WRITE_INTERVAL_MS } from './checkpoints/checkpointer.js';
-import type { OutageGuard } from './checkpoints/outage-guard.js';
-import type { Direction } from './direction.js';
-import type { ReplicationEvents } from './events.js';
+import { throwIfSet } from '../core/errors.ts';
+import { BUILTIN_BATCH_SIZE } from '../core/options.ts';
+import { RestartRequiredError } from '../core/restarts.ts';
+import { isPlainRemote } from '../databases/open.ts';
+import { concernsAllRequests } from '../http/error-classes.ts';
+import { type Batch, MissingRevisionError } from '../pipeline/batch.ts';
+import { batchSizeOf } from '../pipeline/batch-limits.ts';
+import type { TransferContext } from '../pipeline/context.ts';
+import type { Advance } from '../pipeline/hooks.ts';
+import { Pipeline } from '../pipeline/pipeline.ts';
+import type { SkippedChanges } from '../pipeline/skipped-changes.ts';
+import { startInterval } from '../platform/timers.ts';
+import { isLive } from '../pouchdb-internals/members.ts';
+import { seqNumber } from '../protocol/sequences.ts';
+import type { Change, Seq } from '../protocol/types.ts';
+import { awaitLater, createChildController, onAbort, throwIfAborted } from '../util/async.ts';
+import { getProperty } from '../util/guards.ts';
+import type { Attempt, Step } from './attempt.ts';
+import { BatchRun } from './batch-run.ts';
+import { type Checkpointer, WRITE_INTERVAL_MS } from './checkpoints/checkpointer.ts';
+import type { OutageGuard } from './checkpoints/outage-guard.ts';
+import type { Direction } from './direction.ts';
+import type { ReplicationEvents } from './events.ts';
 
 /** The echoes in one diff. There is one at a time, which leaves most of the uplink to edits. */
 const ECHO_BATCH_SIZE = 1_000;

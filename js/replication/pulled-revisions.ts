@@ -1,14 +1,14 @@
 // Remembers which revisions were just pulled from a server. They reappear in the local feed as echoes,
 // which a push leaves to its second pass, so that edits go first. This is only a hint about order:
 // every echo is compared, because the server may have lost it. So hashes do, and nothing is stored.
-import type { TransferContext } from '../pipeline/context.js';
-import type { Hooks } from '../pipeline/hooks.js';
-import { type CheckpointDoc, findSharedSeq, isEarlier } from '../protocol/checkpoint.js';
-import { otherLeavesOfConflicts } from '../protocol/diff-result.js';
-import { hashRevision, leavesOfAll, revisionOf } from '../protocol/revisions.js';
-import type { RevisionRef } from '../protocol/types.js';
-import { canonicalUrl } from '../util/url.js';
-import type { ServerPair } from './server-pair.js';
+import type { TransferContext } from '../pipeline/context.ts';
+import type { Hooks } from '../pipeline/hooks.ts';
+import { type CheckpointDoc, findSharedSeq, isEarlier } from '../protocol/checkpoint.ts';
+import { otherLeavesOfConflicts } from '../protocol/diff-result.ts';
+import { hashRevision, leavesOfAll, revisionOf } from '../protocol/revisions.ts';
+import type { RevisionRef } from '../protocol/types.ts';
+import { canonicalUrl } from '../util/url.ts';
+import type { ServerPair } from './server-pair.ts';
 
 /** The limit for all pairs of databases together. It takes about 6 MB. */
 const MAX_PULLED_REVISIONS = 120_000;

@@ -3,8 +3,8 @@
 // A `sync` emits `paused` once both directions have, and apps take that to mean that their edits are
 // uploaded. But the push stays paused while it reads past pulled documents, and a fast pull can end
 // before it has reached an edit behind them. PouchDB's push is active for pulled documents too.
-import type { LocalDatabase } from '../databases/local/local-database.js';
-import { Notifier } from '../util/async.js';
+import type { LocalDatabase } from '../databases/local/local-database.ts';
+import { Notifier } from '../util/async.ts';
 
 /** The wait ends if the push makes no progress for this long. A filter may hide the last changes. */
 const MAX_STALL_MS = 500;

@@ -1,29 +1,29 @@
 // Starts the replicators of one `replicate()` or `sync()` call, and owns what they share: the two
 // databases, and which revisions were just pulled.
-import { Log } from '../core/log.js';
-import { stallTimeoutOf } from '../core/options.js';
-import type { RestartReason } from '../core/restarts.js';
-import { isLocal, type OpenDatabase, openDatabase, usableDatabaseOf } from '../databases/open.js';
-import { isRemote } from '../databases/remote-database.js';
-import { HookList } from '../pipeline/hooks.js';
-import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.js';
-import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.js';
+import { Log } from '../core/log.ts';
+import { stallTimeoutOf } from '../core/options.ts';
+import type { RestartReason } from '../core/restarts.ts';
+import { isLocal, type OpenDatabase, openDatabase, usableDatabaseOf } from '../databases/open.ts';
+import { isRemote } from '../databases/remote-database.ts';
+import { HookList } from '../pipeline/hooks.ts';
+import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.ts';
+import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.ts';
 import {
   type BuiltinReplicate,
   isLive,
   type PouchConstructor,
   type PouchInstance,
-} from '../pouchdb-internals/members.js';
-import { computeReplicationId } from '../pouchdb-internals/replication-id.js';
-import { createDeferred, whenSettled } from '../util/async.js';
-import { redactedUrl } from '../util/url.js';
-import type { Group } from './direction.js';
-import { type Call, type CallDirection, type Extension, pushOf } from './extension.js';
-import { FeedDeferral } from './feed-deferral.js';
-import { PulledRevisions } from './pulled-revisions.js';
-import { PushPosition } from './push-position.js';
-import { Replicator } from './replicator.js';
-import { ServerPair } from './server-pair.js';
+} from '../pouchdb-internals/members.ts';
+import { computeReplicationId } from '../pouchdb-internals/replication-id.ts';
+import { createDeferred, whenSettled } from '../util/async.ts';
+import { redactedUrl } from '../util/url.ts';
+import type { Group } from './direction.ts';
+import { type Call, type CallDirection, type Extension, pushOf } from './extension.ts';
+import { FeedDeferral } from './feed-deferral.ts';
+import { PulledRevisions } from './pulled-revisions.ts';
+import { PushPosition } from './push-position.ts';
+import { Replicator } from './replicator.ts';
+import { ServerPair } from './server-pair.ts';
 
 /** The adapter registries of the PouchDB modules for which the warning below has been logged. */
 const warnedModules = new WeakSet<object>();

@@ -8,26 +8,26 @@ import {
   isWrongPassword,
   requestError,
   WithheldEventsError,
-} from '../core/errors.js';
-import { type RestartReason, RestartRequiredError } from '../core/restarts.js';
-import { isLocal, isPlainRemote } from '../databases/open.js';
-import { backoffOf, MIN_WORK_DELAY_MS } from '../http/backoff.js';
-import { isNetworkError, isTimeout, mayBeOutage } from '../http/error-classes.js';
-import { RequestFailures } from '../http/request-failures.js';
-import { MAX_RETRY_DELAY_MS, retryAfterOf } from '../http/retry-after.js';
-import { MissingRevisionError } from '../pipeline/batch.js';
-import type { HookList } from '../pipeline/hooks.js';
-import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.js';
-import { isLive } from '../pouchdb-internals/members.js';
-import { Notifier, resolveWithin, sleep, throwIfAborted } from '../util/async.js';
-import { canonicalUrl } from '../util/url.js';
-import { Attempt, type AttemptEnd } from './attempt.js';
-import { fallBackToBuiltin } from './builtin-fallback.js';
-import { RollbackError } from './checkpoints/restore-detector.js';
-import { Direction, type DirectionOptions } from './direction.js';
-import { ReplicationEvents } from './events.js';
-import { Loop } from './loop.js';
-import { Startup } from './start.js';
+} from '../core/errors.ts';
+import { type RestartReason, RestartRequiredError } from '../core/restarts.ts';
+import { isLocal, isPlainRemote } from '../databases/open.ts';
+import { backoffOf, MIN_WORK_DELAY_MS } from '../http/backoff.ts';
+import { isNetworkError, isTimeout, mayBeOutage } from '../http/error-classes.ts';
+import { RequestFailures } from '../http/request-failures.ts';
+import { MAX_RETRY_DELAY_MS, retryAfterOf } from '../http/retry-after.ts';
+import { MissingRevisionError } from '../pipeline/batch.ts';
+import type { HookList } from '../pipeline/hooks.ts';
+import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.ts';
+import { isLive } from '../pouchdb-internals/members.ts';
+import { Notifier, resolveWithin, sleep, throwIfAborted } from '../util/async.ts';
+import { canonicalUrl } from '../util/url.ts';
+import { Attempt, type AttemptEnd } from './attempt.ts';
+import { fallBackToBuiltin } from './builtin-fallback.ts';
+import { RollbackError } from './checkpoints/restore-detector.ts';
+import { Direction, type DirectionOptions } from './direction.ts';
+import { ReplicationEvents } from './events.ts';
+import { Loop } from './loop.ts';
+import { Startup } from './start.ts';
 
 /** If this many restarts make no progress, the next one counts as a failure. */
 const MAX_CONSECUTIVE_RESTARTS = 6;

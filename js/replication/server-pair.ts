@@ -1,8 +1,8 @@
 // A local database and a server, which is what most replications connect.
-import { cacheServer } from '../databases/local/known-servers.js';
-import type { LocalDatabase } from '../databases/local/local-database.js';
-import { isLocal, type OpenDatabase, type OpenServer, serverOf } from '../databases/open.js';
-import { isRemote } from '../databases/remote-database.js';
+import { cacheServer } from '../databases/local/known-servers.ts';
+import type { LocalDatabase } from '../databases/local/local-database.ts';
+import { isLocal, type OpenDatabase, type OpenServer, serverOf } from '../databases/open.ts';
+import { isRemote } from '../databases/remote-database.ts';
 
 export interface ServerId {
   id: string;

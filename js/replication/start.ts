@@ -6,45 +6,45 @@
 // wrong, that pipeline is discarded. An attempt that an extension makes wait does not guess.
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
-import { hasStatus, isLockout } from '../core/errors.js';
-import { RestartRequiredError } from '../core/restarts.js';
-import { FeedLogin, type Interruption } from '../databases/common/changes-reader.js';
-import type { Server } from '../databases/couch/server/server.js';
-import { type CachedServer, loadCachedServer } from '../databases/local/known-servers.js';
-import type { LocalDatabase } from '../databases/local/local-database.js';
-import { serverOf } from '../databases/open.js';
-import { queryChanges } from '../databases/pouch/pouch-source.js';
-import { mayBeOutage } from '../http/error-classes.js';
-import type { TransferContext } from '../pipeline/context.js';
-import { minEchoesOf } from '../pipeline/diff-shortcuts.js';
-import type { StartWait } from '../pipeline/hooks.js';
-import { Pipeline } from '../pipeline/pipeline.js';
-import { SkippedChanges } from '../pipeline/skipped-changes.js';
-import { prepareQuorumCheck } from '../pipeline/transfer.js';
-import { transferAhead } from '../pipeline/transfer-ahead.js';
-import { startTimeout } from '../platform/timers.js';
-import type { CheckpointDoc } from '../protocol/checkpoint.js';
-import { isEmptyDatabase } from '../protocol/database-info.js';
-import { RevisionSet } from '../protocol/revision-set.js';
-import { scopeOf, UNFILTERED_SCOPE } from '../protocol/scope.js';
-import { formatSeq } from '../protocol/sequences.js';
-import type { Change, Seq } from '../protocol/types.js';
+import { hasStatus, isLockout } from '../core/errors.ts';
+import { RestartRequiredError } from '../core/restarts.ts';
+import { FeedLogin, type Interruption } from '../databases/common/changes-reader.ts';
+import type { Server } from '../databases/couch/server/server.ts';
+import { type CachedServer, loadCachedServer } from '../databases/local/known-servers.ts';
+import type { LocalDatabase } from '../databases/local/local-database.ts';
+import { serverOf } from '../databases/open.ts';
+import { queryChanges } from '../databases/pouch/pouch-source.ts';
+import { mayBeOutage } from '../http/error-classes.ts';
+import type { TransferContext } from '../pipeline/context.ts';
+import { minEchoesOf } from '../pipeline/diff-shortcuts.ts';
+import type { StartWait } from '../pipeline/hooks.ts';
+import { Pipeline } from '../pipeline/pipeline.ts';
+import { SkippedChanges } from '../pipeline/skipped-changes.ts';
+import { prepareQuorumCheck } from '../pipeline/transfer.ts';
+import { transferAhead } from '../pipeline/transfer-ahead.ts';
+import { startTimeout } from '../platform/timers.ts';
+import type { CheckpointDoc } from '../protocol/checkpoint.ts';
+import { isEmptyDatabase } from '../protocol/database-info.ts';
+import { RevisionSet } from '../protocol/revision-set.ts';
+import { scopeOf, UNFILTERED_SCOPE } from '../protocol/scope.ts';
+import { formatSeq } from '../protocol/sequences.ts';
+import type { Change, Seq } from '../protocol/types.ts';
 import {
   awaitLater,
   createChildController,
   createDeferred,
   resolveWithin,
   throwIfAborted,
-} from '../util/async.js';
-import type { Attempt } from './attempt.js';
+} from '../util/async.ts';
+import type { Attempt } from './attempt.ts';
 import {
   Checkpointer,
   type StartingPoint,
   waitForFinalCheckpoint,
-} from './checkpoints/checkpointer.js';
-import { OutageGuard } from './checkpoints/outage-guard.js';
-import type { Direction } from './direction.js';
-import type { LoopParts } from './loop.js';
+} from './checkpoints/checkpointer.ts';
+import { OutageGuard } from './checkpoints/outage-guard.ts';
+import type { Direction } from './direction.ts';
+import type { LoopParts } from './loop.ts';
 
 /** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
 const MAX_GUESS_WAIT_MS = 300;

@@ -2,8 +2,8 @@
 //
 // React Native lacks `AbortSignal.any`, `signal.reason` and `signal.throwIfAborted`, so the plugin
 // uses these helpers instead.
-import { allowManyListeners } from '../platform/environment.js';
-import { startTimeout, type Timer } from '../platform/timers.js';
+import { allowManyListeners } from '../platform/environment.ts';
+import { startTimeout, type Timer } from '../platform/timers.ts';
 
 /** Creates a controller whose signal can have any number of listeners without a warning in Node. */
 export function createAbortController(): AbortController {

@@ -1,6 +1,6 @@
 // Copies arguments from the app by PouchDB's rules, so that a value means the same to the plugin as
 // to PouchDB. See `clone` and `isPlainObject` in pouchdb-utils.
-import { getProperty, isArray, isRecord } from './guards.js';
+import { getProperty, isArray, isRecord } from './guards.ts';
 
 /**
  * Returns a deep copy of arrays and plain objects. Properties that are `undefined` are left out,

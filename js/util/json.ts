@@ -1,5 +1,5 @@
 // Parsing, serializing and measuring JSON.
-import { isRecord } from './guards.js';
+import { isRecord } from './guards.ts';
 
 /** Parses a JSON object or array. Returns `undefined` for invalid JSON and for other values. */
 export function parseJsonObject(text: string): Record<string, unknown> | undefined {

@@ -1,7 +1,7 @@
 // Holds Web Locks, which all tabs and workers of an origin share.
 // See https://www.w3.org/TR/web-locks/
-import { globals } from '../platform/environment.js';
-import { onAbort, sleep } from './async.js';
+import { globals } from '../platform/environment.ts';
+import { onAbort, sleep } from './async.ts';
 
 /** A lock that stays taken for this long is stolen, because its holder may be frozen. */
 const MAX_LOCK_WAIT_MS = 5_000;

@@ -9,9 +9,9 @@ import zlib, { Gunzip, Gzip } from 'node:zlib';
 
 /**
  * Matches the names that `process.getActiveResourcesInfo()` uses for immediates, child processes,
- * file operations, DNS lookups, and imports that wait for a module loader on another thread (tsx).
+ * file operations and DNS lookups.
  */
-const PENDING_RESOURCE = /^(Immediate|ProcessWrap|FSReq|CloseReq|GetAddrInfo|MessagePort)/;
+const PENDING_RESOURCE = /^(Immediate|ProcessWrap|FSReq|CloseReq|GetAddrInfo)/;
 
 /**
  * Work on other threads, which Node does not list as active resources.

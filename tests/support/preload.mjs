@@ -1,13 +1,6 @@
 // Prepares the process of a test file. scripts/test.mjs passes this module to `node --import`.
 
-import { fileURLToPath } from 'node:url';
-
-const UNIT_TEST_DIR = fileURLToPath(new URL('../js/mechanisms/modules/', import.meta.url));
-
 const [, mainFile = ''] = process.argv;
-
-// Only the unit tests import TypeScript. The loader would slow down the start of all other files.
-if (mainFile.startsWith(UNIT_TEST_DIR)) await import('tsx');
 
 // The workers and child processes of a test inherit `--import`, and may exit as they like.
 if (mainFile.endsWith('.test.mjs')) {

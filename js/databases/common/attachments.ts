@@ -1,18 +1,18 @@
 // What both routes do with attachments: measure their stubs, take their data from the target, and
 // put back data that a local database has lost.
-import { isMissingRevision } from '../../core/errors.js';
-import { type BinaryData, byteLengthOf, readBytes } from '../../platform/binary.js';
-import { computeDigest } from '../../platform/md5.js';
+import { isMissingRevision } from '../../core/errors.ts';
+import { type BinaryData, byteLengthOf, readBytes } from '../../platform/binary.ts';
+import { computeDigest } from '../../platform/md5.ts';
 import {
   findLostAttachments,
   findUnreadableAttachments,
   restoreAttachment,
-} from '../../pouchdb-internals/adapters/attachment-storage.js';
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import { isDesignDocId } from '../../protocol/paths.js';
-import { attachmentsOf, historyOf, revisionOf } from '../../protocol/revisions.js';
-import type { Attachment, Doc, LackingFiles } from '../../protocol/types.js';
-import type { Database } from '../database.js';
+} from '../../pouchdb-internals/adapters/attachment-storage.ts';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
+import { isDesignDocId } from '../../protocol/paths.ts';
+import { attachmentsOf, historyOf, revisionOf } from '../../protocol/revisions.ts';
+import type { Attachment, Doc, LackingFiles } from '../../protocol/types.ts';
+import type { Database } from '../database.ts';
 
 /** Smaller attachments delay the documents behind them by about a second on a phone's uplink. */
 export const MIN_LARGE_BYTES = 256 * 1024;

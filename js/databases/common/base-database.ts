@@ -1,22 +1,22 @@
 // What the implementations have in common. The interfaces in js/databases/ document the members.
-import type { Log } from '../../core/log.js';
-import type { Liveness } from '../../http/liveness.js';
-import type { MethodName } from '../../pouchdb-internals/builtin-code.js';
-import type { ArgsOf, Method, PouchInstance } from '../../pouchdb-internals/members.js';
+import type { Log } from '../../core/log.ts';
+import type { Liveness } from '../../http/liveness.ts';
+import type { MethodName } from '../../pouchdb-internals/builtin-code.ts';
+import type { ArgsOf, Method, PouchInstance } from '../../pouchdb-internals/members.ts';
 import {
   isBuiltinHttpMethod,
   isBuiltinMethod,
   isWrapped,
   withWrappers,
-} from '../../pouchdb-internals/wrappers.js';
-import { isEmptyDatabase } from '../../protocol/database-info.js';
-import { type DiffFunction, missingInFeedOrder } from '../../protocol/diff-result.js';
-import { toRevsDiffRequest } from '../../protocol/revisions.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { DatabaseInfo, RevsDiff, RevsDiffRequest, Seq } from '../../protocol/types.js';
-import { throwIfAborted } from '../../util/async.js';
-import { getProperty } from '../../util/guards.js';
-import type { RepeatOptions } from '../database.js';
+} from '../../pouchdb-internals/wrappers.ts';
+import { isEmptyDatabase } from '../../protocol/database-info.ts';
+import { type DiffFunction, missingInFeedOrder } from '../../protocol/diff-result.ts';
+import { toRevsDiffRequest } from '../../protocol/revisions.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { DatabaseInfo, RevsDiff, RevsDiffRequest, Seq } from '../../protocol/types.ts';
+import { throwIfAborted } from '../../util/async.ts';
+import { getProperty } from '../../util/guards.ts';
+import type { RepeatOptions } from '../database.ts';
 
 export abstract class BaseDatabase {
   readonly pouch: PouchInstance;

@@ -1,18 +1,18 @@
 // The interface with which the changes feed of a database is read, and what its readers share.
-import { WithheldEventsError } from '../../core/errors.js';
-import type { Log } from '../../core/log.js';
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import type { ChangesFeed, ChangesResult } from '../../pouchdb-internals/members.js';
-import type { ChangesOptions } from '../../protocol/changes.js';
-import type { Change, FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
+import { WithheldEventsError } from '../../core/errors.ts';
+import type { Log } from '../../core/log.ts';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.ts';
+import type { ChangesFeed, ChangesResult } from '../../pouchdb-internals/members.ts';
+import type { ChangesOptions } from '../../protocol/changes.ts';
+import type { Change, FeedRow, RawFeedRow, Seq } from '../../protocol/types.ts';
 import {
   cancelledError,
   createDeferred,
   Notifier,
   onAbort,
   throwIfAborted,
-} from '../../util/async.js';
-import type { RequestObservers } from './write.js';
+} from '../../util/async.ts';
+import type { RequestObservers } from './write.ts';
 
 /** Rows of the first page from a server. It is small, because nothing else can start before it. */
 export const FIRST_PAGE_ROWS = 1_000;

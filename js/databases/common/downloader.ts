@@ -1,13 +1,13 @@
 // The interface with which the documents of a database are read, with their attachments, and the
 // functions that create and combine its results.
-import { revisionError } from '../../core/errors.js';
-import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
-import type { RevisionOutcome } from '../../protocol/bulk-get-results.js';
-import type { DiffResult } from '../../protocol/diff-result.js';
-import type { Change, Doc, DocLeaves, LackingFiles, RevisionRef } from '../../protocol/types.js';
-import { flatMap } from '../../util/lists.js';
-import type { Database } from '../database.js';
-import type { TransferSettings } from './write.js';
+import { revisionError } from '../../core/errors.ts';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import type { RevisionOutcome } from '../../protocol/bulk-get-results.ts';
+import type { DiffResult } from '../../protocol/diff-result.ts';
+import type { Change, Doc, DocLeaves, LackingFiles, RevisionRef } from '../../protocol/types.ts';
+import { flatMap } from '../../util/lists.ts';
+import type { Database } from '../database.ts';
+import type { TransferSettings } from './write.ts';
 
 export interface DownloadContext extends Omit<TransferSettings, 'options'> {
   /** The database that the documents are for. Attachments that it has are not downloaded. */

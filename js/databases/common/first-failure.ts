@@ -1,6 +1,6 @@
 // Finds the document for which a call of a local database fails. For a server, the planner does that.
-import { isPermanent } from '../../http/error-classes.js';
-import { getProperty } from '../../util/guards.js';
+import { isPermanent } from '../../http/error-classes.ts';
+import { getProperty } from '../../util/guards.ts';
 
 /**
  * Runs an operation for all items. If it fails, it is run for each half, in order, up to the first

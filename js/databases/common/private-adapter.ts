@@ -3,11 +3,11 @@
 // URLs, credentials, headers and error objects have to match those of PouchDB exactly. Instead of
 // reimplementing them, the adapter's constructor is run again, on an object derived from the app's
 // instance. The app's instance is not modified.
-import type { AdapterInit, Fetch, HttpResponse } from '../../http/types.js';
-import type { HttpOrigin } from '../../pouchdb-internals/builtin-code.js';
-import { isPouchInstance, type PouchInstance } from '../../pouchdb-internals/members.js';
-import { whenSettled } from '../../util/async.js';
-import { originOf } from '../../util/url.js';
+import type { AdapterInit, Fetch, HttpResponse } from '../../http/types.ts';
+import type { HttpOrigin } from '../../pouchdb-internals/builtin-code.ts';
+import { isPouchInstance, type PouchInstance } from '../../pouchdb-internals/members.ts';
+import { whenSettled } from '../../util/async.ts';
+import { originOf } from '../../util/url.ts';
 
 export type AdapterFetch = (url: string, init: AdapterInit) => Promise<HttpResponse>;
 

@@ -1,7 +1,7 @@
 // Chooses how many documents to read at once. Their size is not known in advance, so it is
 // estimated from the previous read. A read that is much larger than its target should be cut off.
-import { DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.js';
-import type { Options } from '../../public-types.js';
+import { DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.ts';
+import type { Options } from '../../public-types.ts';
 
 /** A read may be this many times larger than its target. Cutting it off costs a connection. */
 const SIZE_TOLERANCE = 2;

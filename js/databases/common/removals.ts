@@ -1,9 +1,9 @@
 // Finds the edits that take a file away from the target. The app may have moved it to another
 // document, so like deletions, they must not arrive without that one.
-import { isDesignDocId } from '../../protocol/paths.js';
-import { attachmentsOf, generationOf, isCompressibleType } from '../../protocol/revisions.js';
-import type { Attachment, Doc } from '../../protocol/types.js';
-import { groupBy } from '../../util/lists.js';
+import { isDesignDocId } from '../../protocol/paths.ts';
+import { attachmentsOf, generationOf, isCompressibleType } from '../../protocol/revisions.ts';
+import type { Attachment, Doc } from '../../protocol/types.ts';
+import { groupBy } from '../../util/lists.ts';
 
 type NamedAttachment = [name: string, attachment: Attachment];
 

@@ -2,9 +2,9 @@
 //
 // An app may move a file by saving a copy and removing the original, and the feed may list the removal
 // first. So where a group has to be divided, its removals go into the part with its last other document.
-import { generationOf, isDeletion } from '../../protocol/revisions.js';
-import type { Change, Doc } from '../../protocol/types.js';
-import { findRemovals, type ReadCurrent } from './removals.js';
+import { generationOf, isDeletion } from '../../protocol/revisions.ts';
+import type { Change, Doc } from '../../protocol/types.ts';
+import { findRemovals, type ReadCurrent } from './removals.ts';
 
 /** A document that follows a part. */
 export interface LaterDocument {

@@ -1,15 +1,15 @@
 // The interface with which documents are written to a database, and the tally of its responses.
-import { isDenial } from '../../core/errors.js';
-import type { Log } from '../../core/log.js';
-import type { StatsCollector } from '../../core/stats.js';
-import type { RequestFailures } from '../../http/request-failures.js';
-import type { Bytes } from '../../platform/binary.js';
-import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
-import { toErrorResult } from '../../protocol/bulk-docs.js';
-import { groupLeaves, revisionOf } from '../../protocol/revisions.js';
-import type { BulkDocsResult, Doc, RevisionRef, WholeDocument } from '../../protocol/types.js';
-import type { Options } from '../../public-types.js';
-import type { WriteGroups } from './write-groups.js';
+import { isDenial } from '../../core/errors.ts';
+import type { Log } from '../../core/log.ts';
+import type { StatsCollector } from '../../core/stats.ts';
+import type { RequestFailures } from '../../http/request-failures.ts';
+import type { Bytes } from '../../platform/binary.ts';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import { toErrorResult } from '../../protocol/bulk-docs.ts';
+import { groupLeaves, revisionOf } from '../../protocol/revisions.ts';
+import type { BulkDocsResult, Doc, RevisionRef, WholeDocument } from '../../protocol/types.ts';
+import type { Options } from '../../public-types.ts';
+import type { WriteGroups } from './write-groups.ts';
 
 /** What is told of the requests of one direction. */
 export interface RequestObservers {

@@ -1,44 +1,44 @@
 // A server on the planned route. The plugin sends the requests itself, in place of the methods of
 // PouchDB's HTTP adapter. This class adds diffs, checkpoints and the transfers of the folders next to
 // it to the connection.
-import { hasStatus, inspectError } from '../../core/errors.js';
-import { RestartRequiredError } from '../../core/restarts.js';
-import { globals, isNodeBuild } from '../../platform/environment.js';
-import type { Method } from '../../pouchdb-internals/members.js';
-import { isWrapped, withWrappers } from '../../pouchdb-internals/wrappers.js';
-import { toErrorResult } from '../../protocol/bulk-docs.js';
-import { skipToSortedRev } from '../../protocol/checkpoint.js';
+import { hasStatus, inspectError } from '../../core/errors.ts';
+import { RestartRequiredError } from '../../core/restarts.ts';
+import { globals, isNodeBuild } from '../../platform/environment.ts';
+import type { Method } from '../../pouchdb-internals/members.ts';
+import { isWrapped, withWrappers } from '../../pouchdb-internals/wrappers.ts';
+import { toErrorResult } from '../../protocol/bulk-docs.ts';
+import { skipToSortedRev } from '../../protocol/checkpoint.ts';
 import {
   type DiffFunction,
   missingInFeedOrder,
   parseRevsDiff,
-} from '../../protocol/diff-result.js';
-import { createDictionary, toRevsDiffRequest } from '../../protocol/revisions.js';
-import type { Doc, LackingFiles, NewDoc, RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
-import { fromCallback, throwIfAborted } from '../../util/async.js';
-import { isRecord } from '../../util/guards.js';
-import { utf8Length } from '../../util/json.js';
-import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
-import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.js';
+} from '../../protocol/diff-result.ts';
+import { createDictionary, toRevsDiffRequest } from '../../protocol/revisions.ts';
+import type { Doc, LackingFiles, NewDoc, RevsDiff, RevsDiffRequest } from '../../protocol/types.ts';
+import { fromCallback, throwIfAborted } from '../../util/async.ts';
+import { isRecord } from '../../util/guards.ts';
+import { utf8Length } from '../../util/json.ts';
+import type { ChangesReader, FeedOptions } from '../common/changes-reader.ts';
+import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.ts';
 import type {
   LookupRequest,
   RequestObservers,
   TransferSettings,
   WriteFunction,
-} from '../common/write.js';
-import type { RepeatOptions } from '../database.js';
-import type { RemoteDatabase } from '../remote-database.js';
-import type { Source } from '../source.js';
-import type { Target } from '../target.js';
-import { CouchDownloader } from './documents/couch-downloader.js';
-import { CouchChangesReader } from './feed/couch-changes-reader.js';
-import { WrappedChangesReader } from './feed/wrapped-changes-reader.js';
-import { Job, lookUp, postOnce } from './job.js';
-import type { PlannedRequest } from './planned-request.js';
-import { sendWithRepeats } from './repeat.js';
-import { Server } from './server/server.js';
-import { fetchLeaves, findLargeUploads } from './upload/upload-stubs.js';
-import { createUploadFunction } from './upload/uploader.js';
+} from '../common/write.ts';
+import type { RepeatOptions } from '../database.ts';
+import type { RemoteDatabase } from '../remote-database.ts';
+import type { Source } from '../source.ts';
+import type { Target } from '../target.ts';
+import { CouchDownloader } from './documents/couch-downloader.ts';
+import { CouchChangesReader } from './feed/couch-changes-reader.ts';
+import { WrappedChangesReader } from './feed/wrapped-changes-reader.ts';
+import { Job, lookUp, postOnce } from './job.ts';
+import type { PlannedRequest } from './planned-request.ts';
+import { sendWithRepeats } from './repeat.ts';
+import { Server } from './server/server.ts';
+import { fetchLeaves, findLargeUploads } from './upload/upload-stubs.ts';
+import { createUploadFunction } from './upload/uploader.ts';
 
 const PRIMING = 'Priming the preflight cache';
 

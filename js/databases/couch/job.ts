@@ -14,36 +14,36 @@ import type {
   ReadSettings,
   RequestPlan,
 } from '../../../pkg/engine.js';
-import { hasPluginCode, hasStatus, InvalidPartError, isWrongPassword } from '../../core/errors.js';
-import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.js';
-import { RestartRequiredError } from '../../core/restarts.js';
-import type { StatsCollector } from '../../core/stats.js';
-import { plannerOf } from '../../engine/planners.js';
-import { onTrap } from '../../engine/trap-guard.js';
-import { MIN_WORK_DELAY_MS } from '../../http/backoff.js';
-import { CutoffError } from '../../http/body.js';
+import { hasPluginCode, hasStatus, InvalidPartError, isWrongPassword } from '../../core/errors.ts';
+import { BUILTIN_BATCH_SIZE, DEFAULT_MAX_BUFFER_BYTES } from '../../core/options.ts';
+import { RestartRequiredError } from '../../core/restarts.ts';
+import type { StatsCollector } from '../../core/stats.ts';
+import { plannerOf } from '../../engine/planners.ts';
+import { onTrap } from '../../engine/trap-guard.ts';
+import { MIN_WORK_DELAY_MS } from '../../http/backoff.ts';
+import { CutoffError } from '../../http/body.ts';
 import {
   classifyError,
   hasErrorClass,
   isThrottled,
   mayBeOutage,
   responseStatusOf,
-} from '../../http/error-classes.js';
-import type { RequestFailures, RequestKind } from '../../http/request-failures.js';
-import { retryAfterOf } from '../../http/retry-after.js';
-import { ResponseTooLargeError } from '../../http/size-limits.js';
-import type { RequestBody } from '../../http/types.js';
-import { isNodeBuild } from '../../platform/environment.js';
-import { isWrapped } from '../../pouchdb-internals/wrappers.js';
-import type { BulkGetEntry } from '../../protocol/types.js';
+} from '../../http/error-classes.ts';
+import type { RequestFailures, RequestKind } from '../../http/request-failures.ts';
+import { retryAfterOf } from '../../http/retry-after.ts';
+import { ResponseTooLargeError } from '../../http/size-limits.ts';
+import type { RequestBody } from '../../http/types.ts';
+import { isNodeBuild } from '../../platform/environment.ts';
+import { isWrapped } from '../../pouchdb-internals/wrappers.ts';
+import type { BulkGetEntry } from '../../protocol/types.ts';
 import {
   cancelledError,
   createChildController,
   createDeferred,
   onAbort,
-} from '../../util/async.js';
-import { PlannedRequest } from './planned-request.js';
-import type { JsonRequest, Server } from './server/server.js';
+} from '../../util/async.ts';
+import { PlannedRequest } from './planned-request.ts';
+import type { JsonRequest, Server } from './server/server.ts';
 
 /** Over HTTP/1.1, browsers open this many connections to a server. Node has no limit. */
 const BROWSER_CONNECTIONS = 6;

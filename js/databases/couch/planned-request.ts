@@ -1,9 +1,9 @@
 // One request that the planner has issued. The code that sends it reports back through this object.
 import type { Engine, EngineFetch, ItemResult, RequestPlan } from '../../../pkg/engine.js';
-import { CutoffError } from '../../http/body.js';
-import { JSON_HEADERS, type RequestBody, type RequestSettings } from '../../http/types.js';
-import { throwIfAborted } from '../../util/async.js';
-import type { JsonRequest, Server } from './server/server.js';
+import { CutoffError } from '../../http/body.ts';
+import { JSON_HEADERS, type RequestBody, type RequestSettings } from '../../http/types.ts';
+import { throwIfAborted } from '../../util/async.ts';
+import type { JsonRequest, Server } from './server/server.ts';
 
 /** What a response says about one item. `Outcome` in src/request.rs documents the values. */
 export type Outcome = 'done' | ItemResult['outcome'];

@@ -1,8 +1,8 @@
 // Lets the planner repeat a request that cannot be split, such as that for a page of the feed.
-import { isAppError } from '../../http/error-classes.js';
-import type { RepeatOptions } from '../database.js';
-import { Job } from './job.js';
-import type { Server } from './server/server.js';
+import { isAppError } from '../../http/error-classes.ts';
+import type { RepeatOptions } from '../database.ts';
+import { Job } from './job.ts';
+import type { Server } from './server/server.ts';
 
 /**
  * Runs `request` until it succeeds, or the planner gives up. The first try does not wait for the

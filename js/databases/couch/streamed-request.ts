@@ -1,25 +1,25 @@
 // A planned download, whose response is read while it arrives. It reports its progress to the
 // planner, and fails if no data arrives for too long.
-import { abortedError, badShapeError, type RequestContext } from '../../core/errors.js';
-import type { StatsCollector } from '../../core/stats.js';
+import { abortedError, badShapeError, type RequestContext } from '../../core/errors.ts';
+import type { StatsCollector } from '../../core/stats.ts';
 import {
   bodyOf,
   parseJsonResponse,
   type ProgressCallback,
   responseError,
   streamText,
-} from '../../http/body.js';
-import { Deadline } from '../../http/deadline.js';
-import { isTimeout, markAsNetworkError } from '../../http/error-classes.js';
-import { maxBytesWith, ResponseTooLargeError } from '../../http/size-limits.js';
-import { type AdapterInit, type HttpResponse, JSON_HEADERS } from '../../http/types.js';
-import { yieldToEventLoop } from '../../platform/environment.js';
-import { isBulkGetResult } from '../../protocol/bulk-get-results.js';
-import type { Attachment, BulkGetEntry, BulkGetResult } from '../../protocol/types.js';
-import { isArrayOf } from '../../util/guards.js';
-import type { DownloadEvent } from '../common/downloader.js';
-import type { PlannedRequest } from './planned-request.js';
-import type { Server } from './server/server.js';
+} from '../../http/body.ts';
+import { Deadline } from '../../http/deadline.ts';
+import { isTimeout, markAsNetworkError } from '../../http/error-classes.ts';
+import { maxBytesWith, ResponseTooLargeError } from '../../http/size-limits.ts';
+import { type AdapterInit, type HttpResponse, JSON_HEADERS } from '../../http/types.ts';
+import { yieldToEventLoop } from '../../platform/environment.ts';
+import { isBulkGetResult } from '../../protocol/bulk-get-results.ts';
+import type { Attachment, BulkGetEntry, BulkGetResult } from '../../protocol/types.ts';
+import { isArrayOf } from '../../util/guards.ts';
+import type { DownloadEvent } from '../common/downloader.ts';
+import type { PlannedRequest } from './planned-request.ts';
+import type { Server } from './server/server.ts';
 
 export interface DownloadContext {
   source: Server;

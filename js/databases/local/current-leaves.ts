@@ -5,12 +5,12 @@
 // Unlike in PouchDB, a new leaf has to pass the filter, because the edit may have made it private.
 // And all new leaves of the document are added, so that a resolved conflict is not sent in halves.
 import pMap from 'p-map';
-import { matchByDocument } from '../../protocol/bulk-get-results.js';
-import { createChangeFilter } from '../../protocol/changes.js';
-import { RevisionSet } from '../../protocol/revision-set.js';
-import { groupRevisions, leavesOf, leavesOfAll, revisionOf } from '../../protocol/revisions.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { BulkGetResult, DocLeaves, RevisionRef } from '../../protocol/types.js';
+import { matchByDocument } from '../../protocol/bulk-get-results.ts';
+import { createChangeFilter } from '../../protocol/changes.ts';
+import { RevisionSet } from '../../protocol/revision-set.ts';
+import { groupRevisions, leavesOf, leavesOfAll, revisionOf } from '../../protocol/revisions.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { BulkGetResult, DocLeaves, RevisionRef } from '../../protocol/types.ts';
 import {
   type FetchResult,
   mergeResults,
@@ -18,9 +18,9 @@ import {
   type RefreshOptions,
   toResult,
   type Undelivered,
-} from '../common/downloader.js';
-import { createFilteredQuery } from '../pouch/page-query.js';
-import type { PouchSource } from '../pouch/pouch-source.js';
+} from '../common/downloader.ts';
+import { createFilteredQuery } from '../pouch/page-query.ts';
+import type { PouchSource } from '../pouch/pouch-source.ts';
 
 /** Reads of a leaf that is replaced again each time. */
 const MAX_READ_TRIES = 5;

@@ -1,11 +1,11 @@
 // Stores the IDs of the remote databases that a local database has reached. PouchDB derives such an
 // ID from the server's UUID, which takes a request. With the cache, checkpoints and other documents
 // that are named after the ID can be found offline.
-import type { DatabaseArgument, PouchInstance } from '../../pouchdb-internals/members.js';
-import { getProperty, getString, isRecord } from '../../util/guards.js';
-import { canonicalUrl } from '../../util/url.js';
-import type { LocalDatabase } from './local-database.js';
-import { readLocalDoc, upsertLocalDoc } from './plugin-docs.js';
+import type { DatabaseArgument, PouchInstance } from '../../pouchdb-internals/members.ts';
+import { getProperty, getString, isRecord } from '../../util/guards.ts';
+import { canonicalUrl } from '../../util/url.ts';
+import type { LocalDatabase } from './local-database.ts';
+import { readLocalDoc, upsertLocalDoc } from './plugin-docs.ts';
 
 const DOC_ID = '_local/fast-sync-servers';
 

@@ -1,18 +1,18 @@
 // Divides the writes of a local database into calls of PouchDB's methods.
 import pLimit, { type LimitFunction } from 'p-limit';
-import { hasStatus } from '../../core/errors.js';
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import { isMainThread, yieldToEventLoop } from '../../platform/environment.js';
-import { splitIntoSafeWrites } from '../../pouchdb-internals/adapters/attachment-storage.js';
-import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
-import { usesLevelDb } from '../../pouchdb-internals/adapters/level-changes.js';
-import type { IndexPause } from '../../pouchdb-internals/indexes.js';
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import type { BulkDocsResult, Doc, WholeDocument } from '../../protocol/types.js';
-import { throwIfAborted } from '../../util/async.js';
-import { runUntilFailure } from '../common/first-failure.js';
-import type { WriteFunction } from '../common/write.js';
-import type { WriteGate } from './write-gate.js';
+import { hasStatus } from '../../core/errors.ts';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.ts';
+import { isMainThread, yieldToEventLoop } from '../../platform/environment.ts';
+import { splitIntoSafeWrites } from '../../pouchdb-internals/adapters/attachment-storage.ts';
+import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.ts';
+import { usesLevelDb } from '../../pouchdb-internals/adapters/level-changes.ts';
+import type { IndexPause } from '../../pouchdb-internals/indexes.ts';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
+import type { BulkDocsResult, Doc, WholeDocument } from '../../protocol/types.ts';
+import { throwIfAborted } from '../../util/async.ts';
+import { runUntilFailure } from '../common/first-failure.ts';
+import type { WriteFunction } from '../common/write.ts';
+import type { WriteGate } from './write-gate.ts';
 
 /**
  * The limits of a write on a page's main thread, in documents. About a third of its duration is one

@@ -2,27 +2,27 @@
 // workarounds for the faults of the local adapters.
 import pLimit, { type LimitFunction } from 'p-limit';
 import pMap from 'p-map';
-import { hasStatus } from '../../core/errors.js';
-import type { Log } from '../../core/log.js';
-import { captureZone } from '../../platform/timers.js';
+import { hasStatus } from '../../core/errors.ts';
+import type { Log } from '../../core/log.ts';
+import { captureZone } from '../../platform/timers.ts';
 import {
   assertSameDatabase,
   isKnownToBeDeleted,
-} from '../../pouchdb-internals/adapters/idb-identity.js';
+} from '../../pouchdb-internals/adapters/idb-identity.ts';
 import {
   recoverFromStorageError,
   runningReopen,
-} from '../../pouchdb-internals/adapters/idb-recovery.js';
-import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
-import { guardLevelChanges } from '../../pouchdb-internals/adapters/level-changes.js';
-import { rejectIfLost } from '../../pouchdb-internals/adapters/lost-calls.js';
-import { isOpenInOtherTab } from '../../pouchdb-internals/adapters/per-tab-sequences.js';
-import type { MethodName } from '../../pouchdb-internals/builtin-code.js';
-import { IndexPause } from '../../pouchdb-internals/indexes.js';
-import type { PouchInstance, RevisionRoot } from '../../pouchdb-internals/members.js';
-import { bulkGetWithHistories, getRawReader, isWrapped } from '../../pouchdb-internals/wrappers.js';
-import { generationOf } from '../../protocol/revisions.js';
-import { seqNumber } from '../../protocol/sequences.js';
+} from '../../pouchdb-internals/adapters/idb-recovery.ts';
+import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.ts';
+import { guardLevelChanges } from '../../pouchdb-internals/adapters/level-changes.ts';
+import { rejectIfLost } from '../../pouchdb-internals/adapters/lost-calls.ts';
+import { isOpenInOtherTab } from '../../pouchdb-internals/adapters/per-tab-sequences.ts';
+import type { MethodName } from '../../pouchdb-internals/builtin-code.ts';
+import { IndexPause } from '../../pouchdb-internals/indexes.ts';
+import type { PouchInstance, RevisionRoot } from '../../pouchdb-internals/members.ts';
+import { bulkGetWithHistories, getRawReader, isWrapped } from '../../pouchdb-internals/wrappers.ts';
+import { generationOf } from '../../protocol/revisions.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
 import type {
   BulkGetResult,
   BulkGetRow,
@@ -33,30 +33,30 @@ import type {
   RevsDiff,
   RevsDiffRequest,
   Seq,
-} from '../../protocol/types.js';
-import { fromCallback } from '../../util/async.js';
-import { getProperty } from '../../util/guards.js';
-import { withLock } from '../../util/web-locks.js';
-import { BaseDatabase } from '../common/base-database.js';
-import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
+} from '../../protocol/types.ts';
+import { fromCallback } from '../../util/async.ts';
+import { getProperty } from '../../util/guards.ts';
+import { withLock } from '../../util/web-locks.ts';
+import { BaseDatabase } from '../common/base-database.ts';
+import type { ChangesReader, FeedOptions } from '../common/changes-reader.ts';
 import type {
   DownloadContext,
   Downloader,
   DownloaderOptions,
   Refresh,
   RefreshOptions,
-} from '../common/downloader.js';
-import type { TransferSettings, WriteFunction } from '../common/write.js';
-import { PouchChangesReader } from '../pouch/pouch-changes-reader.js';
-import { PouchDownloader } from '../pouch/pouch-downloader.js';
-import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';
-import type { Source, SourceTrees } from '../source.js';
-import type { Target } from '../target.js';
-import { CurrentLeaves, MAX_CONCURRENT_TREE_READS, type TreeEntry } from './current-leaves.js';
-import { createLocalWrite, createSliceQueue } from './local-calls.js';
-import { LocalDiff } from './local-diff.js';
-import { PendingWrites } from './pending-writes.js';
-import { WriteGate } from './write-gate.js';
+} from '../common/downloader.ts';
+import type { TransferSettings, WriteFunction } from '../common/write.ts';
+import { PouchChangesReader } from '../pouch/pouch-changes-reader.ts';
+import { PouchDownloader } from '../pouch/pouch-downloader.ts';
+import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.ts';
+import type { Source, SourceTrees } from '../source.ts';
+import type { Target } from '../target.ts';
+import { CurrentLeaves, MAX_CONCURRENT_TREE_READS, type TreeEntry } from './current-leaves.ts';
+import { createLocalWrite, createSliceQueue } from './local-calls.ts';
+import { LocalDiff } from './local-diff.ts';
+import { PendingWrites } from './pending-writes.ts';
+import { WriteGate } from './write-gate.ts';
 
 /** A call is lost if it is still pending after the database has been idle for this long. */
 const MAX_IDLE_MS = 60_000;

@@ -5,14 +5,14 @@
 // task. For a thousand documents, that blocks a page for a quarter of a second. `allDocs({ keys })`
 // needs only one transaction, and settles the documents that are new or unchanged.
 import pLimit, { type LimitFunction } from 'p-limit';
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import { yieldToEventLoop } from '../../platform/environment.js';
-import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
-import type { KeyLookup, PouchInstance } from '../../pouchdb-internals/members.js';
-import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
-import { createDictionary } from '../../protocol/revisions.js';
-import type { RevsDiff, RevsDiffRequest } from '../../protocol/types.js';
-import { awaitLater, fromCallback, throwIfAborted } from '../../util/async.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.ts';
+import { yieldToEventLoop } from '../../platform/environment.ts';
+import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.ts';
+import type { KeyLookup, PouchInstance } from '../../pouchdb-internals/members.ts';
+import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.ts';
+import { createDictionary } from '../../protocol/revisions.ts';
+import type { RevsDiff, RevsDiffRequest } from '../../protocol/types.ts';
+import { awaitLater, fromCallback, throwIfAborted } from '../../util/async.ts';
 
 /** Fewer documents are mostly edits, for which a lookup would only be one more transaction. */
 const MIN_LOOKUP_DOCS = 10;

@@ -3,7 +3,7 @@
 // An app may delete the database as soon as a replication has ended, also from another tab. If the
 // `indexeddb` adapter is writing at that moment, it opens the deleted database again and then
 // deletes it a second time, by when the name may belong to a new database.
-import { cancelledError, sleep, whenSettled } from '../../util/async.js';
+import { cancelledError, sleep, whenSettled } from '../../util/async.ts';
 
 /**
  * How long the end of a replication waits. It bounds the delay of `cancel()` if the final checkpoint

@@ -1,14 +1,14 @@
 // Reads and writes the plugin's own `_local` documents in a local database. They are never
 // replicated. The adapter is called directly, because a method that the app has wrapped or replaced
 // is meant for the app's documents.
-import { hasStatus, throwIfSet } from '../../core/errors.js';
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import { getRawReader, withoutWrappers } from '../../pouchdb-internals/wrappers.js';
-import type { NewDoc } from '../../protocol/types.js';
-import { fromCallback } from '../../util/async.js';
-import { clone } from '../../util/clone.js';
-import { getProperty, hasMethod, isArray } from '../../util/guards.js';
-import { type LocalDatabase, MAX_LOCAL_DOC_IDLE_MS } from './local-database.js';
+import { hasStatus, throwIfSet } from '../../core/errors.ts';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
+import { getRawReader, withoutWrappers } from '../../pouchdb-internals/wrappers.ts';
+import type { NewDoc } from '../../protocol/types.ts';
+import { fromCallback } from '../../util/async.ts';
+import { clone } from '../../util/clone.ts';
+import { getProperty, hasMethod, isArray } from '../../util/guards.ts';
+import { type LocalDatabase, MAX_LOCAL_DOC_IDLE_MS } from './local-database.ts';
 
 /** Tries of an update. Conflicts are rare, and only occur if two writers overlap. */
 const MAX_UPDATE_TRIES = 5;

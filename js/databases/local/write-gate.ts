@@ -2,8 +2,8 @@
 //
 // In IndexedDB, a write blocks all reads, and a backlog's writes follow each other without a gap.
 // The upload of an edit takes about ten consecutive calls, each of which would wait for one write.
-import { yieldToEventLoop } from '../../platform/environment.js';
-import { Notifier, whenSettled } from '../../util/async.js';
+import { yieldToEventLoop } from '../../platform/environment.ts';
+import { Notifier, whenSettled } from '../../util/async.ts';
 
 /**
  * A push with a backlog or a slow filter may read for any time, and must not stop the pull. The

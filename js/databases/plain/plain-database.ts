@@ -1,27 +1,27 @@
 // A server on the plain route. PouchDB's methods send the requests, and one that fails ends the
 // attempt. Its HTTP adapter passes on any JSON with a successful status, so results are validated.
-import { hideMisparsedUrl, messageOf, type RequestContext, throwIfSet } from '../../core/errors.js';
-import type { Log } from '../../core/log.js';
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
+import { hideMisparsedUrl, messageOf, type RequestContext, throwIfSet } from '../../core/errors.ts';
+import type { Log } from '../../core/log.ts';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.ts';
 import {
   concernsAllRequests,
   isThrottled,
   markAsNetworkError,
   mayBeOutage,
-} from '../../http/error-classes.js';
-import { Liveness } from '../../http/liveness.js';
-import { captureZone } from '../../platform/timers.js';
-import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.js';
-import type { Method, PouchInstance } from '../../pouchdb-internals/members.js';
+} from '../../http/error-classes.ts';
+import { Liveness } from '../../http/liveness.ts';
+import { captureZone } from '../../platform/timers.ts';
+import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.ts';
+import type { Method, PouchInstance } from '../../pouchdb-internals/members.ts';
 import {
   bulkGetWithHistories,
   withoutWrappers,
   withWrappers,
-} from '../../pouchdb-internals/wrappers.js';
-import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.js';
-import { parseBulkGetResults } from '../../protocol/bulk-get-results.js';
-import { parseRevsDiff } from '../../protocol/diff-result.js';
-import { isDesignDocId } from '../../protocol/paths.js';
+} from '../../pouchdb-internals/wrappers.ts';
+import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.ts';
+import { parseBulkGetResults } from '../../protocol/bulk-get-results.ts';
+import { parseRevsDiff } from '../../protocol/diff-result.ts';
+import { isDesignDocId } from '../../protocol/paths.ts';
 import type {
   BulkGetResult,
   DatabaseInfo,
@@ -31,7 +31,7 @@ import type {
   RevsDiff,
   RevsDiffRequest,
   WholeDocument,
-} from '../../protocol/types.js';
+} from '../../protocol/types.ts';
 import {
   fromCallback,
   isCancelled,
@@ -39,22 +39,22 @@ import {
   resolveWithin,
   sleep,
   throwIfAborted,
-} from '../../util/async.js';
-import { clone } from '../../util/clone.js';
-import { getProperty, isRecord, isString } from '../../util/guards.js';
-import { totalJsonLength } from '../../util/json.js';
-import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.js';
-import { BaseRemoteDatabase } from '../common/base-database.js';
-import type { ChangesReader, FeedOptions } from '../common/changes-reader.js';
-import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.js';
-import { createObservedAdapter } from '../common/private-adapter.js';
-import type { TransferSettings, WriteFunction, WriteTally } from '../common/write.js';
-import { PouchChangesReader } from '../pouch/pouch-changes-reader.js';
-import { PouchDownloader } from '../pouch/pouch-downloader.js';
-import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.js';
-import type { RemoteDatabase } from '../remote-database.js';
-import type { Source } from '../source.js';
-import type { Target } from '../target.js';
+} from '../../util/async.ts';
+import { clone } from '../../util/clone.ts';
+import { getProperty, isRecord, isString } from '../../util/guards.ts';
+import { totalJsonLength } from '../../util/json.ts';
+import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.ts';
+import { BaseRemoteDatabase } from '../common/base-database.ts';
+import type { ChangesReader, FeedOptions } from '../common/changes-reader.ts';
+import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.ts';
+import { createObservedAdapter } from '../common/private-adapter.ts';
+import type { TransferSettings, WriteFunction, WriteTally } from '../common/write.ts';
+import { PouchChangesReader } from '../pouch/pouch-changes-reader.ts';
+import { PouchDownloader } from '../pouch/pouch-downloader.ts';
+import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.ts';
+import type { RemoteDatabase } from '../remote-database.ts';
+import type { Source } from '../source.ts';
+import type { Target } from '../target.ts';
 
 /** Several of PouchDB's batches share an upload up to this size, a quarter of nginx's default limit. */
 const MAX_JOINED_UPLOAD_BYTES = 250_000;

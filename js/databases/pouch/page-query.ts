@@ -1,22 +1,22 @@
 // Reads a page of `db.changes()` with several small queries, and filters the rows of each one
 // before it makes the next. A query cannot be cut off, and holds the bodies of all its rows: with
 // `include_docs`, and in the `idb` adapter even without.
-import { builtinReadSize } from '../../core/options.js';
+import { builtinReadSize } from '../../core/options.ts';
 import type {
   ChangesQuery,
   ChangesResult,
   ReplicateOptions,
-} from '../../pouchdb-internals/members.js';
+} from '../../pouchdb-internals/members.ts';
 import {
   type ChangesOptions,
   createChangeFilter,
   includesDocs,
   toChangesOptions,
-} from '../../protocol/changes.js';
-import type { FeedRow, Seq } from '../../protocol/types.js';
-import { totalJsonLength } from '../../util/json.js';
-import { ReadSizer } from '../common/read-sizer.js';
-import { type PouchSource, queryChanges } from './pouch-source.js';
+} from '../../protocol/changes.ts';
+import type { FeedRow, Seq } from '../../protocol/types.ts';
+import { totalJsonLength } from '../../util/json.ts';
+import { ReadSizer } from '../common/read-sizer.ts';
+import { type PouchSource, queryChanges } from './pouch-source.ts';
 
 /** The target size of a query with bodies. It fits a full query of ordinary documents. */
 const TARGET_QUERY_BYTES = 1_000_000;

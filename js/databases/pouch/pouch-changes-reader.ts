@@ -1,28 +1,28 @@
 // Reads a changes feed with `db.changes()`. This is the plain route.
-import { badShapeError } from '../../core/errors.js';
-import { BUILTIN_BATCH_SIZE, isLargeBatchSize } from '../../core/options.js';
-import { RestartRequiredError } from '../../core/restarts.js';
-import { markAsNetworkError } from '../../http/error-classes.js';
-import { startInterval } from '../../platform/timers.js';
+import { badShapeError } from '../../core/errors.ts';
+import { BUILTIN_BATCH_SIZE, isLargeBatchSize } from '../../core/options.ts';
+import { RestartRequiredError } from '../../core/restarts.ts';
+import { markAsNetworkError } from '../../http/error-classes.ts';
+import { startInterval } from '../../platform/timers.ts';
 import {
   OWN_WRITES_INTERVAL_MS,
   repairSeqCounter,
-} from '../../pouchdb-internals/adapters/per-tab-sequences.js';
-import type { ChangesFeed, ChangesQuery, ChangesResult } from '../../pouchdb-internals/members.js';
-import { buildChangesRequest, includesDocs, isRawFeedRow } from '../../protocol/changes.js';
-import { isSeq, seqNumber } from '../../protocol/sequences.js';
-import type { FeedRow, RawFeedRow, Seq } from '../../protocol/types.js';
-import { awaitLater, Notifier, onAbort, throwIfAborted } from '../../util/async.js';
-import { canonicalUrl } from '../../util/url.js';
+} from '../../pouchdb-internals/adapters/per-tab-sequences.ts';
+import type { ChangesFeed, ChangesQuery, ChangesResult } from '../../pouchdb-internals/members.ts';
+import { buildChangesRequest, includesDocs, isRawFeedRow } from '../../protocol/changes.ts';
+import { isSeq, seqNumber } from '../../protocol/sequences.ts';
+import type { FeedRow, RawFeedRow, Seq } from '../../protocol/types.ts';
+import { awaitLater, Notifier, onAbort, throwIfAborted } from '../../util/async.ts';
+import { canonicalUrl } from '../../util/url.ts';
 import {
   type ChangesReader,
   type FeedOptions,
   type FeedPage,
   lateEventWaitMs,
   readFeed,
-} from '../common/changes-reader.js';
-import { PageQuery, type QueryResult } from './page-query.js';
-import { type PouchSource, queryChanges } from './pouch-source.js';
+} from '../common/changes-reader.ts';
+import { PageQuery, type QueryResult } from './page-query.ts';
+import { type PouchSource, queryChanges } from './pouch-source.ts';
 
 /** Rows of a page unless the app sets `batch_size`. Small documents fit into one upload. */
 const DEFAULT_PAGE_ROWS = 1_000;

@@ -2,25 +2,25 @@
 // for each attachment that the target lacks. It retries no request.
 import pLimit, { type LimitFunction } from 'p-limit';
 import pMap from 'p-map';
-import { FastSyncError, isMissingRevision, revisionError, throwIfSet } from '../../core/errors.js';
-import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY, isLargeBatchSize } from '../../core/options.js';
+import { FastSyncError, isMissingRevision, revisionError, throwIfSet } from '../../core/errors.ts';
+import { BUILTIN_BATCH_SIZE, DEFAULT_CONCURRENCY, isLargeBatchSize } from '../../core/options.ts';
 import {
   concernsAllRequests,
   isNetworkError,
   markAsNetworkError,
-} from '../../http/error-classes.js';
-import { isHtml } from '../../http/types.js';
-import { type BinaryData, byteLengthOf } from '../../platform/binary.js';
-import { hasSafeDocumentPath } from '../../protocol/paths.js';
+} from '../../http/error-classes.ts';
+import { isHtml } from '../../http/types.ts';
+import { type BinaryData, byteLengthOf } from '../../platform/binary.ts';
+import { hasSafeDocumentPath } from '../../protocol/paths.ts';
 import {
   attachmentsOf,
   generationOf,
   groupRevisions,
   revisionOf,
-} from '../../protocol/revisions.js';
-import type { Attachment, Doc, DocLeaves, RevisionRef } from '../../protocol/types.js';
-import { awaitLater, throwIfAborted } from '../../util/async.js';
-import { getProperty } from '../../util/guards.js';
+} from '../../protocol/revisions.ts';
+import type { Attachment, Doc, DocLeaves, RevisionRef } from '../../protocol/types.ts';
+import { awaitLater, throwIfAborted } from '../../util/async.ts';
+import { getProperty } from '../../util/guards.ts';
 import {
   findReusable,
   findUnreadable,
@@ -31,7 +31,7 @@ import {
   startsAsHtml,
   toLackingFiles,
   totalStubBytes,
-} from '../common/attachments.js';
+} from '../common/attachments.ts';
 import {
   type DownloadContext,
   type Downloader,
@@ -43,10 +43,10 @@ import {
   type Refresh,
   type Undelivered,
   withWholeDocuments,
-} from '../common/downloader.js';
-import { maxBufferBytesOf } from '../common/read-sizer.js';
-import type { PouchSource } from './pouch-source.js';
-import { RevisionQueue } from './revision-queue.js';
+} from '../common/downloader.ts';
+import { maxBufferBytesOf } from '../common/read-sizer.ts';
+import type { PouchSource } from './pouch-source.ts';
+import { RevisionQueue } from './revision-queue.ts';
 
 /** The share of the `maxBufferBytes` option for the attachments of a group of several documents. */
 const BUFFER_SHARE_PER_GROUP = 1 / 2;

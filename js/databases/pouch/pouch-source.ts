@@ -1,17 +1,17 @@
 // What the feed and the downloads of this folder need from a database, and the calls of PouchDB's
 // methods that a local database and a server on the plain route both make.
-import { reserveListeners } from '../../pouchdb-internals/listener-limit.js';
+import { reserveListeners } from '../../pouchdb-internals/listener-limit.ts';
 import type {
   BulkDocsRequest,
   ChangesQuery,
   ChangesResult,
   WriteOptions,
-} from '../../pouchdb-internals/members.js';
-import { withoutWrappers } from '../../pouchdb-internals/wrappers.js';
-import type { BulkDocsResult, BulkGetResult, Doc, RevisionRef } from '../../protocol/types.js';
-import { clone } from '../../util/clone.js';
-import type { Database } from '../database.js';
-import type { Source } from '../source.js';
+} from '../../pouchdb-internals/members.ts';
+import { withoutWrappers } from '../../pouchdb-internals/wrappers.ts';
+import type { BulkDocsResult, BulkGetResult, Doc, RevisionRef } from '../../protocol/types.ts';
+import { clone } from '../../util/clone.ts';
+import type { Database } from '../database.ts';
+import type { Source } from '../source.ts';
 
 export interface PouchSource extends Source {
   /** Only a local database can have a sequence counter for each tab. See per-tab-sequences.ts. */

@@ -1,16 +1,16 @@
 // Reads documents with attachment stubs ahead of the writer, with one `bulkGet` at a time.
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.js';
-import { matchByDocument } from '../../protocol/bulk-get-results.js';
-import { leavesOfAll } from '../../protocol/revisions.js';
-import type { DocLeaves, RevisionRef } from '../../protocol/types.js';
-import { Notifier, throwIfAborted } from '../../util/async.js';
-import { totalJsonLength } from '../../util/json.js';
-import { flatMap } from '../../util/lists.js';
-import { type FetchResult, type RevisionRead, toResult } from '../common/downloader.js';
-import { runUntilFailure } from '../common/first-failure.js';
-import { ReadSizer } from '../common/read-sizer.js';
-import type { PouchSource } from './pouch-source.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.ts';
+import { isBuiltinMethod } from '../../pouchdb-internals/wrappers.ts';
+import { matchByDocument } from '../../protocol/bulk-get-results.ts';
+import { leavesOfAll } from '../../protocol/revisions.ts';
+import type { DocLeaves, RevisionRef } from '../../protocol/types.ts';
+import { Notifier, throwIfAborted } from '../../util/async.ts';
+import { totalJsonLength } from '../../util/json.ts';
+import { flatMap } from '../../util/lists.ts';
+import { type FetchResult, type RevisionRead, toResult } from '../common/downloader.ts';
+import { runUntilFailure } from '../common/first-failure.ts';
+import { ReadSizer } from '../common/read-sizer.ts';
+import type { PouchSource } from './pouch-source.ts';
 
 /**
  * The documents in the first and in the largest call, and the share of the buffer that a call aims

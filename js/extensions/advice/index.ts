@@ -1,11 +1,11 @@
 // Tells the `logger` when options that were set for PouchDB's replicator have slowed the plugin down.
 // They are still obeyed, because they may protect a server.
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import { FIRST_PAGE_ROWS } from '../../databases/common/changes-reader.js';
-import { serverOf } from '../../databases/open.js';
-import { requestedBatchSize } from '../../pipeline/batch-limits.js';
-import { type ReplicateOptions } from '../../pouchdb-internals/members.js';
-import type { CallDirection, Extension } from '../../replication/extension.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.ts';
+import { FIRST_PAGE_ROWS } from '../../databases/common/changes-reader.ts';
+import { serverOf } from '../../databases/open.ts';
+import { requestedBatchSize } from '../../pipeline/batch-limits.ts';
+import { type ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import type { CallDirection, Extension } from '../../replication/extension.ts';
 
 /** Fewer batches cost too few round trips to mention. */
 const MIN_BACKLOG_BATCHES = 3;

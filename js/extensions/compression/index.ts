@@ -3,19 +3,19 @@
 //
 // Other requests are never compressed. A gateway that cannot read a `_revs_diff` request could
 // report that nothing is missing, and those documents would never be uploaded.
-import { hasStatus, inspectError, isLoginFailure } from '../../core/errors.js';
-import type { Log } from '../../core/log.js';
-import type { SendUpload, UploadRequest } from '../../databases/common/write.js';
-import { serverOf } from '../../databases/open.js';
-import { hasErrorClass } from '../../http/error-classes.js';
-import type { Hooks } from '../../pipeline/hooks.js';
-import { gzip } from '../../platform/gzip.js';
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import type { DiffFunction } from '../../protocol/diff-result.js';
-import { docsToLeaves } from '../../protocol/revisions.js';
-import type { BulkDocsResult } from '../../protocol/types.js';
-import type { AttemptView, Extension } from '../../replication/extension.js';
-import { throwIfAborted } from '../../util/async.js';
+import { hasStatus, inspectError, isLoginFailure } from '../../core/errors.ts';
+import type { Log } from '../../core/log.ts';
+import type { SendUpload, UploadRequest } from '../../databases/common/write.ts';
+import { serverOf } from '../../databases/open.ts';
+import { hasErrorClass } from '../../http/error-classes.ts';
+import type { Hooks } from '../../pipeline/hooks.ts';
+import { gzip } from '../../platform/gzip.ts';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
+import type { DiffFunction } from '../../protocol/diff-result.ts';
+import { docsToLeaves } from '../../protocol/revisions.ts';
+import type { BulkDocsResult } from '../../protocol/types.ts';
+import type { AttemptView, Extension } from '../../replication/extension.ts';
+import { throwIfAborted } from '../../util/async.ts';
 
 /** A shorter body takes only a packet or two, and is not worth the requests that confirm it. */
 const MIN_BODY_CHARS = 2_000;

@@ -1,10 +1,10 @@
 // Asks a server's feed for the documents that the `first` option selects.
-import { badShapeError } from '../../core/errors.js';
-import { maxReadTargetOf } from '../../databases/common/read-sizer.js';
-import type { TransferSettings } from '../../databases/common/write.js';
-import { feedContextOf } from '../../databases/couch/feed/change-buffer.js';
-import type { JsonRequest, Server } from '../../databases/couch/server/server.js';
-import { ACCEPT_JSON, JSON_HEADERS } from '../../http/types.js';
+import { badShapeError } from '../../core/errors.ts';
+import { maxReadTargetOf } from '../../databases/common/read-sizer.ts';
+import type { TransferSettings } from '../../databases/common/write.ts';
+import { feedContextOf } from '../../databases/couch/feed/change-buffer.ts';
+import type { JsonRequest, Server } from '../../databases/couch/server/server.ts';
+import { ACCEPT_JSON, JSON_HEADERS } from '../../http/types.ts';
 import {
   buildChangesPath,
   buildChangesRequest,
@@ -12,11 +12,11 @@ import {
   createChangeFilter,
   isRawFeedRow,
   toChangesOptions,
-} from '../../protocol/changes.js';
-import { toChange } from '../../protocol/revisions.js';
-import type { Change } from '../../protocol/types.js';
-import type { First } from '../../public-types.js';
-import { isArrayOf } from '../../util/guards.js';
+} from '../../protocol/changes.ts';
+import { toChange } from '../../protocol/revisions.ts';
+import type { Change } from '../../protocol/types.ts';
+import type { First } from '../../public-types.ts';
+import { isArrayOf } from '../../util/guards.ts';
 
 /** The `limit` if the option sets none. Further matches arrive with the other documents. */
 const MAX_ROWS = 1_000_000;

@@ -1,11 +1,11 @@
 // The `first` option: a pull without a checkpoint writes a few documents before all others, so that
 // an app can show recent ones without waiting for the whole sync. If that fails, they arrive later.
-import { serverOf } from '../../databases/open.js';
-import type { TransferAhead } from '../../pipeline/hooks.js';
-import type { RevisionRef } from '../../protocol/types.js';
-import type { First } from '../../public-types.js';
-import type { AttemptView, CallDirection, Extension } from '../../replication/extension.js';
-import { listFirstChanges } from './first-rows.js';
+import { serverOf } from '../../databases/open.ts';
+import type { TransferAhead } from '../../pipeline/hooks.ts';
+import type { RevisionRef } from '../../protocol/types.ts';
+import type { First } from '../../public-types.ts';
+import type { AttemptView, CallDirection, Extension } from '../../replication/extension.ts';
+import { listFirstChanges } from './first-rows.ts';
 
 /** The directions that have emitted the `first` event. */
 const finishedDirections = new WeakSet<CallDirection>();

@@ -2,25 +2,25 @@
 //
 // A document is pending if the upload records do not show that the server has one of its leaves
 // (`isOnServer` in record-view.ts). never-pending.ts has the two exceptions.
-import { Log } from '../../core/log.js';
-import { LocalDatabase } from '../../databases/local/local-database.js';
+import { Log } from '../../core/log.ts';
+import { LocalDatabase } from '../../databases/local/local-database.ts';
 import {
   type DatabaseArgument,
   isPouchInstance,
   type PouchInstance,
   type ReplicateOptions,
-} from '../../pouchdb-internals/members.js';
-import { normalizeOptions, whyInvalid } from '../../pouchdb-internals/replication-options.js';
-import { scopeOf } from '../../protocol/scope.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { RevisionRef } from '../../protocol/types.js';
-import { throwIfAborted } from '../../util/async.js';
-import { canonicalUrl } from '../../util/url.js';
-import { selectUnsaved } from './never-pending.js';
-import { findStableSeq, readAllChanges } from './read-changes.js';
-import { UploadRecordView } from './record-view.js';
-import { findRecordStore } from './remote-state.js';
-import { waitForComparisons } from './running-comparisons.js';
+} from '../../pouchdb-internals/members.ts';
+import { normalizeOptions, whyInvalid } from '../../pouchdb-internals/replication-options.ts';
+import { scopeOf } from '../../protocol/scope.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { RevisionRef } from '../../protocol/types.ts';
+import { throwIfAborted } from '../../util/async.ts';
+import { canonicalUrl } from '../../util/url.ts';
+import { selectUnsaved } from './never-pending.ts';
+import { findStableSeq, readAllChanges } from './read-changes.ts';
+import { UploadRecordView } from './record-view.ts';
+import { findRecordStore } from './remote-state.ts';
+import { waitForComparisons } from './running-comparisons.ts';
 
 /**
  * After this many confirmed changes, advancing the watermark is cheaper than reading them again.

@@ -1,12 +1,12 @@
 // Pending uploads: keeps records of which local revisions the server has confirmed, from which
 // `pendingUploads()` is computed. record-store.ts explains them. No replication skips a change
 // because of these records, so losing them only makes too many documents pending.
-import type { Hooks } from '../../pipeline/hooks.js';
-import { type AttemptView, type Call, type Extension } from '../../replication/extension.js';
-import { pendingUploadsOf } from './find-pending.js';
-import { recordDownload, recordPullDiff } from './pull-records.js';
-import { mayServerHave, PushTracker } from './push-tracker.js';
-import { RemoteState } from './remote-state.js';
+import type { Hooks } from '../../pipeline/hooks.ts';
+import { type AttemptView, type Call, type Extension } from '../../replication/extension.ts';
+import { pendingUploadsOf } from './find-pending.ts';
+import { recordDownload, recordPullDiff } from './pull-records.ts';
+import { mayServerHave, PushTracker } from './push-tracker.ts';
+import { RemoteState } from './remote-state.ts';
 
 const statesByCall = new WeakMap<Call, RemoteState>();
 

@@ -1,26 +1,26 @@
 // Compares all leaves of a source with a target, regardless of checkpoints. `verify()` uses this,
 // and so does the sync status, for changes that the upload records do not cover. The results are
 // stored in the upload records.
-import { isDenial, throwIfSet } from '../../core/errors.js';
-import { StatsCollector } from '../../core/stats.js';
-import { isPlainRemote } from '../../databases/open.js';
-import type { Batch } from '../../pipeline/batch.js';
-import type { TransferContext } from '../../pipeline/context.js';
-import { HookList, type Hooks } from '../../pipeline/hooks.js';
-import { Pipeline } from '../../pipeline/pipeline.js';
-import { createStages, type Stages } from '../../pipeline/stages.js';
-import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
-import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.js';
-import { RevisionSet } from '../../protocol/revision-set.js';
-import { leavesOfAll, revisionOf, withLeaves } from '../../protocol/revisions.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { Change, Doc, FeedRow, RevisionRef, Seq } from '../../protocol/types.js';
-import type { Options } from '../../public-types.js';
-import { createChildController } from '../../util/async.js';
-import { getString } from '../../util/guards.js';
-import { selectUnsaved } from './never-pending.js';
-import { deniedRevisions, PushTracker } from './push-tracker.js';
-import type { RemoteState } from './remote-state.js';
+import { isDenial, throwIfSet } from '../../core/errors.ts';
+import { StatsCollector } from '../../core/stats.ts';
+import { isPlainRemote } from '../../databases/open.ts';
+import type { Batch } from '../../pipeline/batch.ts';
+import type { TransferContext } from '../../pipeline/context.ts';
+import { HookList, type Hooks } from '../../pipeline/hooks.ts';
+import { Pipeline } from '../../pipeline/pipeline.ts';
+import { createStages, type Stages } from '../../pipeline/stages.ts';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.ts';
+import { RevisionSet } from '../../protocol/revision-set.ts';
+import { leavesOfAll, revisionOf, withLeaves } from '../../protocol/revisions.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { Change, Doc, FeedRow, RevisionRef, Seq } from '../../protocol/types.ts';
+import type { Options } from '../../public-types.ts';
+import { createChildController } from '../../util/async.ts';
+import { getString } from '../../util/guards.ts';
+import { selectUnsaved } from './never-pending.ts';
+import { deniedRevisions, PushTracker } from './push-tracker.ts';
+import type { RemoteState } from './remote-state.ts';
 
 /**
  * Limits the extra reads at the end of the feed, so that a comparison finishes even if the app

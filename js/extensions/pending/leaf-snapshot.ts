@@ -1,10 +1,10 @@
 // Reads the leaves of local documents. With an earlier snapshot, it only reads the revision trees of
 // those that have changed since.
 import pMap from 'p-map';
-import { MAX_CONCURRENT_TREE_READS } from '../../databases/local/current-leaves.js';
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { readLocalDoc } from '../../databases/local/plugin-docs.js';
-import { findStableSeq, readAllChanges } from './read-changes.js';
+import { MAX_CONCURRENT_TREE_READS } from '../../databases/local/current-leaves.ts';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { readLocalDoc } from '../../databases/local/plugin-docs.ts';
+import { findStableSeq, readAllChanges } from './read-changes.ts';
 
 /** PouchDB's `purge` adds no change to the feed, but updates this document. */
 export const PURGES_DOC_ID = '_local/purges';

@@ -2,7 +2,7 @@
 //
 // There may be very many, so a change must not copy them. As in a log-structured merge tree, it goes
 // into a small table, which overrides older and larger ones. missing-pages.ts stores those.
-import type { RevisionRef } from '../../protocol/types.js';
+import type { RevisionRef } from '../../protocol/types.ts';
 
 export interface MissingRevision extends RevisionRef {
   /** The server has denied an upload of the revision. */

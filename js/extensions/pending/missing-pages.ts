@@ -6,9 +6,9 @@
 //
 // A page has a random ID, and is written before the records document names it. So the list changes
 // atomically with the watermarks, even if writers overlap, and a page only has to be read once.
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.js';
-import { getNumber, getProperty, isArrayOf, isNumber, isString } from '../../util/guards.js';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.ts';
+import { getNumber, getProperty, isArrayOf, isNumber, isString } from '../../util/guards.ts';
 import {
   mergeTables,
   MissingList,
@@ -16,9 +16,9 @@ import {
   type MissingRecord,
   type MissingTable,
   recordsIn,
-} from './missing-list.js';
-import { createRandomId, isRevisionRef } from './records.js';
-import type { StoreCache } from './store-cache.js';
+} from './missing-list.ts';
+import { createRandomId, isRevisionRef } from './records.ts';
+import type { StoreCache } from './store-cache.ts';
 
 /** The changes of more documents than this, about 2 kB, move to a page. */
 const MAX_RECENT_DOCS = 20;

@@ -1,11 +1,11 @@
 // Decides which of the revisions that the server lacks are reported to the app. The others stay
 // recorded as missing, because a watermark would otherwise claim that the server has them.
 import pMap from 'p-map';
-import { MAX_CONCURRENT_TREE_READS } from '../../databases/local/current-leaves.js';
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import type { RevisionRef } from '../../protocol/types.js';
-import type { LeavesById } from './leaf-snapshot.js';
-import type { UploadRecordStore } from './record-store.js';
+import { MAX_CONCURRENT_TREE_READS } from '../../databases/local/current-leaves.ts';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import type { RevisionRef } from '../../protocol/types.ts';
+import type { LeavesById } from './leaf-snapshot.ts';
+import type { UploadRecordStore } from './record-store.ts';
 
 /**
  * Returns the revisions that are unsaved work. Two kinds are not, and would be pending for ever:

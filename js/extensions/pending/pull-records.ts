@@ -1,9 +1,9 @@
 // Updates the upload records during one pass over the server's changes feed, so that what a pull
 // writes does not count as pending. push-tracker.ts does that for the other direction.
-import { type DiffResult, otherLeavesOfConflicts } from '../../protocol/diff-result.js';
-import { leavesOfAll, revisionOf } from '../../protocol/revisions.js';
-import type { Doc, DocLeaves, RevisionRef } from '../../protocol/types.js';
-import type { RemoteState } from './remote-state.js';
+import { type DiffResult, otherLeavesOfConflicts } from '../../protocol/diff-result.ts';
+import { leavesOfAll, revisionOf } from '../../protocol/revisions.ts';
+import type { Doc, DocLeaves, RevisionRef } from '../../protocol/types.ts';
+import type { RemoteState } from './remote-state.ts';
 
 /** Records the leaves that need no download, even if the server has denied them earlier. */
 export async function recordPullDiff(

@@ -1,26 +1,26 @@
 // Updates the upload records with the server's responses during one pass over the local changes
 // feed.
-import { isDenial } from '../../core/errors.js';
-import type { WriteResult } from '../../databases/common/write.js';
-import type { RemoteDatabase } from '../../databases/remote-database.js';
-import type { FeedOptions } from '../../protocol/changes.js';
-import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.js';
-import { isDesignDocId } from '../../protocol/paths.js';
-import { RevisionSet } from '../../protocol/revision-set.js';
+import { isDenial } from '../../core/errors.ts';
+import type { WriteResult } from '../../databases/common/write.ts';
+import type { RemoteDatabase } from '../../databases/remote-database.ts';
+import type { FeedOptions } from '../../protocol/changes.ts';
+import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.ts';
+import { isDesignDocId } from '../../protocol/paths.ts';
+import { RevisionSet } from '../../protocol/revision-set.ts';
 import {
   docsToLeaves,
   leavesOfAll,
   missingRevisionsOf,
   revisionOf,
   toRevsDiffRequest,
-} from '../../protocol/revisions.js';
-import { scopeOf } from '../../protocol/scope.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../../protocol/types.js';
-import { flatMap } from '../../util/lists.js';
-import type { RecordUpdate } from './record-store.js';
-import { UploadRecordView } from './record-view.js';
-import type { RemoteState } from './remote-state.js';
+} from '../../protocol/revisions.ts';
+import { scopeOf } from '../../protocol/scope.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { BulkDocsResult, Change, Doc, RevisionRef, Seq } from '../../protocol/types.ts';
+import { flatMap } from '../../util/lists.ts';
+import type { RecordUpdate } from './record-store.ts';
+import { UploadRecordView } from './record-view.ts';
+import type { RemoteState } from './remote-state.ts';
 
 /** With more chunks of hashes than this, asking the server is cheaper than reading them. */
 const MAX_CHUNKS_PER_EDIT = 1;

@@ -2,12 +2,12 @@
 //
 // An edit moves a document to the end of the feed, so a reader that stops at a fixed sequence
 // misses it. The LevelDB adapters also omit a document that is edited while a page is being read.
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { createFilteredQuery } from '../../databases/pouch/page-query.js';
-import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
-import { hashRevision, toChange } from '../../protocol/revisions.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { Change, RevisionRef } from '../../protocol/types.js';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { createFilteredQuery } from '../../databases/pouch/page-query.ts';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import { hashRevision, toChange } from '../../protocol/revisions.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { Change, RevisionRef } from '../../protocol/types.ts';
 
 /** The number of rows per read. It bounds memory use, however large the database is. */
 const PAGE_ROWS = 1_000;

@@ -1,7 +1,7 @@
 // Notifies the status of a sync when the upload records of its local database have changed.
-import { globals } from '../../platform/environment.js';
-import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
+import { globals } from '../../platform/environment.ts';
+import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.ts';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
 
 const listenersByInstance = new WeakMap<PouchInstance, Set<() => void>>();
 

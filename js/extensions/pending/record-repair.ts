@@ -2,19 +2,19 @@
 // so. They may have been synced without the plugin, or the records may have been discarded, or
 // written from the response of a stale replica. A push does not notice that, because its checkpoint
 // is past those changes. Nothing is uploaded here.
-import { startTimeout, type Timer } from '../../platform/timers.js';
-import { isLive, type ReplicateOptions } from '../../pouchdb-internals/members.js';
-import { unconfirmedLeaves } from '../../protocol/diff-result.js';
-import { RevisionSet } from '../../protocol/revision-set.js';
-import { leavesOf, toDocLeaves } from '../../protocol/revisions.js';
-import { scopeOf } from '../../protocol/scope.js';
-import type { Options } from '../../public-types.js';
-import { onAbort } from '../../util/async.js';
-import { compareLeaves } from './leaf-comparison.js';
-import { selectUnsaved } from './never-pending.js';
-import { UploadRecordView } from './record-view.js';
-import { missingIn, type UploadRecords, watermarkOf } from './records.js';
-import type { RemoteState } from './remote-state.js';
+import { startTimeout, type Timer } from '../../platform/timers.ts';
+import { isLive, type ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import { unconfirmedLeaves } from '../../protocol/diff-result.ts';
+import { RevisionSet } from '../../protocol/revision-set.ts';
+import { leavesOf, toDocLeaves } from '../../protocol/revisions.ts';
+import { scopeOf } from '../../protocol/scope.ts';
+import type { Options } from '../../public-types.ts';
+import { onAbort } from '../../util/async.ts';
+import { compareLeaves } from './leaf-comparison.ts';
+import { selectUnsaved } from './never-pending.ts';
+import { UploadRecordView } from './record-view.ts';
+import { missingIn, type UploadRecords, watermarkOf } from './records.ts';
+import type { RemoteState } from './remote-state.ts';
 
 /** The delays between two checks of whether a cluster has regained its write quorum. */
 const QUORUM_BACKOFF = { initialMs: 10_000, maxMs: 600_000 };

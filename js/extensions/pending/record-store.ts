@@ -13,16 +13,16 @@
 // upload cannot be stored, its document stays pending. If a denial or a restore cannot be stored,
 // the records are deleted.
 import pLimit from 'p-limit';
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.js';
-import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
-import type { NewDoc, RevisionRef } from '../../protocol/types.js';
-import { isArrayOf, isNumber } from '../../util/guards.js';
-import { flatMap } from '../../util/lists.js';
-import { type LeavesById, takeLeafSnapshot } from './leaf-snapshot.js';
-import type { MissingPage, MissingRevision } from './missing-list.js';
-import { MissingPages, serializeList } from './missing-pages.js';
-import { emitRecordsChange } from './record-events.js';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.ts';
+import { UNFILTERED_SCOPE } from '../../protocol/scope.ts';
+import type { NewDoc, RevisionRef } from '../../protocol/types.ts';
+import { isArrayOf, isNumber } from '../../util/guards.ts';
+import { flatMap } from '../../util/lists.ts';
+import { type LeavesById, takeLeafSnapshot } from './leaf-snapshot.ts';
+import type { MissingPage, MissingRevision } from './missing-list.ts';
+import { MissingPages, serializeList } from './missing-pages.ts';
+import { emitRecordsChange } from './record-events.ts';
 import {
   addHashes,
   addMissing,
@@ -37,8 +37,8 @@ import {
   removeMissing,
   type UploadRecords,
   watermarkOf,
-} from './records.js';
-import { type StoreCache, storeCacheOf } from './store-cache.js';
+} from './records.ts';
+import { type StoreCache, storeCacheOf } from './store-cache.ts';
 
 /** Hashes move to a chunk at this count, because the main document is rewritten often. */
 const HASHES_PER_CHUNK = 1_000;

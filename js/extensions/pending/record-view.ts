@@ -1,11 +1,11 @@
 // An in-memory view of the upload records for one scope, used to check whether a local leaf is on
 // the server.
-import { hashRevision } from '../../protocol/revisions.js';
-import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { RevisionRef, Seq } from '../../protocol/types.js';
-import type { UploadRecordStore } from './record-store.js';
-import { createEmptyState, missingIn, nextChunkNumber, watermarkOf } from './records.js';
+import { hashRevision } from '../../protocol/revisions.ts';
+import { UNFILTERED_SCOPE } from '../../protocol/scope.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { RevisionRef, Seq } from '../../protocol/types.ts';
+import type { UploadRecordStore } from './record-store.ts';
+import { createEmptyState, missingIn, nextChunkNumber, watermarkOf } from './records.ts';
 
 export class UploadRecordView {
   readonly #recordStore: UploadRecordStore | undefined;

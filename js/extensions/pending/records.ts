@@ -2,9 +2,9 @@
 //
 // An operation assigns new values to the fields of a state, and never changes a value in place. A
 // shallow copy is therefore enough to keep the previous state.
-import { hashRevision } from '../../protocol/revisions.js';
-import { isDocIdsScope, UNFILTERED_SCOPE } from '../../protocol/scope.js';
-import type { RevisionRef } from '../../protocol/types.js';
+import { hashRevision } from '../../protocol/revisions.ts';
+import { isDocIdsScope, UNFILTERED_SCOPE } from '../../protocol/scope.ts';
+import type { RevisionRef } from '../../protocol/types.ts';
 import {
   getNumber,
   getProperty,
@@ -12,8 +12,8 @@ import {
   isNumber,
   isRecord,
   isString,
-} from '../../util/guards.js';
-import { MissingList, type MissingRevision } from './missing-list.js';
+} from '../../util/guards.ts';
+import { MissingList, type MissingRevision } from './missing-list.ts';
 
 /**
  * The number of hashes to keep after the watermark has advanced past their revisions. Pulling a

@@ -1,13 +1,13 @@
 // Keeps the upload records of one call true to its server. Both directions of a `sync` share it.
-import { loadCachedServer } from '../../databases/local/known-servers.js';
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import type { OpenServer } from '../../databases/open.js';
-import type { Start } from '../../pipeline/hooks.js';
-import type { DatabaseArgument } from '../../pouchdb-internals/members.js';
-import type { ServerPair } from '../../replication/server-pair.js';
-import { canonicalUrl } from '../../util/url.js';
-import { UploadRecordStore } from './record-store.js';
-import { hasWriteQuorum } from './write-quorum.js';
+import { loadCachedServer } from '../../databases/local/known-servers.ts';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import type { OpenServer } from '../../databases/open.ts';
+import type { Start } from '../../pipeline/hooks.ts';
+import type { DatabaseArgument } from '../../pouchdb-internals/members.ts';
+import type { ServerPair } from '../../replication/server-pair.ts';
+import { canonicalUrl } from '../../util/url.ts';
+import { UploadRecordStore } from './record-store.ts';
+import { hasWriteQuorum } from './write-quorum.ts';
 
 /**
  * Returns the record store for `remote`, using the server ID that was cached at the last connection

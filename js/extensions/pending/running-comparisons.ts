@@ -1,8 +1,8 @@
 // Lets `pendingUploads()` wait for the comparison of what was synced without the plugin. A live sync
 // emits `paused` before that has finished, so that new edits need not wait for it.
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import { createAbortController, sleep, whenSettled } from '../../util/async.js';
-import { onRecordsChange } from './record-events.js';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
+import { createAbortController, sleep, whenSettled } from '../../util/async.ts';
+import { onRecordsChange } from './record-events.ts';
 
 /** Without a result for this long, the server may be unreachable, and the caller gets its answer. */
 const MAX_STALL_MS = 3_000;

@@ -1,8 +1,8 @@
 // Keeps what is costly to read again for all record stores of one PouchDB instance and one server.
 // Each replication and each scan has a store of its own.
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import type { LeafSnapshot } from './leaf-snapshot.js';
-import type { MissingPage } from './missing-list.js';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
+import type { LeafSnapshot } from './leaf-snapshot.ts';
+import type { MissingPage } from './missing-list.ts';
 
 export interface StoreCache {
   pages: readonly MissingPage[];

@@ -1,6 +1,6 @@
 // Finds out whether a server has a write quorum again, so that its confirmations can be recorded.
-import type { RemoteDatabase } from '../../databases/remote-database.js';
-import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
+import type { RemoteDatabase } from '../../databases/remote-database.ts';
+import { isThrottled, mayBeOutage } from '../../http/error-classes.ts';
 
 /** Deleting a `_local` document that does not exist needs a quorum, and changes nothing. */
 const PROBE_DOCS = [{ _id: '_local/fast-sync-quorum', _deleted: true }];

@@ -1,10 +1,10 @@
 // The status: `fastSync.status` and its event. The tracker derives the state, the meter estimates the
 // progress, and the counter counts the pending uploads.
-import type { Status } from '../../public-types.js';
-import type { Call, Extension } from '../../replication/extension.js';
-import { remoteStateOf } from '../pending/index.js';
-import { StatusStore } from './status-store.js';
-import { StatusTracker } from './status-tracker.js';
+import type { Status } from '../../public-types.ts';
+import type { Call, Extension } from '../../replication/extension.ts';
+import { remoteStateOf } from '../pending/index.ts';
+import { StatusStore } from './status-store.ts';
+import { StatusTracker } from './status-tracker.ts';
 
 /** The tracker is created for the first attempt, when the databases are open. */
 const statusesByCall = new WeakMap<Call, { store: StatusStore; tracker?: StatusTracker }>();

@@ -2,10 +2,10 @@
 //
 // PouchDB's adapters warn about more than ten live feeds (`Changes` in pouchdb-utils), so all
 // statuses of an instance share one. If the adapter cannot close it, it stays open for the next use.
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { LISTENERS_PER_FEED, reserveListeners } from '../../pouchdb-internals/listener-limit.js';
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
-import { createAbortController, onAbort } from '../../util/async.js';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { LISTENERS_PER_FEED, reserveListeners } from '../../pouchdb-internals/listener-limit.ts';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
+import { createAbortController, onAbort } from '../../util/async.ts';
 
 const sharedFeeds = new WeakMap<PouchInstance, SharedFeed>();
 

@@ -1,11 +1,11 @@
 // Passes what an attempt does on to the meter of its direction.
-import type { ChangesPage } from '../../databases/common/changes-reader.js';
-import { serverOf } from '../../databases/open.js';
-import type { Hooks } from '../../pipeline/hooks.js';
-import { scopeOf, UNFILTERED_SCOPE } from '../../protocol/scope.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { AttemptView } from '../../replication/extension.js';
-import type { ProgressMeter } from './progress-meter.js';
+import type { ChangesPage } from '../../databases/common/changes-reader.ts';
+import { serverOf } from '../../databases/open.ts';
+import type { Hooks } from '../../pipeline/hooks.ts';
+import { scopeOf, UNFILTERED_SCOPE } from '../../protocol/scope.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { AttemptView } from '../../replication/extension.ts';
+import type { ProgressMeter } from './progress-meter.ts';
 
 export function createMeterHooks({ context }: AttemptView, meter: ProgressMeter) {
   meter.startAttempt();

@@ -2,8 +2,8 @@
 // batch, and a scan reads every pending change, so neither can follow each response.
 //
 // This is only for display. `pendingUploads()` relies on the stored records alone.
-import type { RevisionRef } from '../../protocol/types.js';
-import type { PendingScan } from '../pending/find-pending.js';
+import type { RevisionRef } from '../../protocol/types.ts';
+import type { PendingScan } from '../pending/find-pending.ts';
 
 /** Covers several batches. Older confirmations are in the records, where a scan finds them. */
 const MAX_CONFIRMATIONS = 5_000;

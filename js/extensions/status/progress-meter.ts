@@ -2,8 +2,8 @@
 //
 // The feed only counts changes. Each one is weighed with the average size of the documents so far.
 // Attachments are added once their stubs are read, and count while their bytes arrive.
-import type { RevisionSet } from '../../protocol/revision-set.js';
-import type { DocLeaves, LackingFiles } from '../../protocol/types.js';
+import type { RevisionSet } from '../../protocol/revision-set.ts';
+import type { DocLeaves, LackingFiles } from '../../protocol/types.ts';
 
 /** The size of a document until one has been read. */
 const ASSUMED_DOC_BYTES = 1_000;

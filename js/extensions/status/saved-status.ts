@@ -1,8 +1,8 @@
 // Stores the progress and the time of the last sync, so that they survive a restart of the app.
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { readLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.js';
-import type { NewDoc } from '../../protocol/types.js';
-import { getNumber, isArray } from '../../util/guards.js';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { readLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.ts';
+import type { NewDoc } from '../../protocol/types.ts';
+import { getNumber, isArray } from '../../util/guards.ts';
 
 const DOC_ID = '_local/fast-sync-status';
 

@@ -1,6 +1,6 @@
 // Combines the estimates of both directions into the fields of the status that show progress.
-import type { Status } from '../../public-types.js';
-import type { Estimate } from './progress-meter.js';
+import type { Status } from '../../public-types.ts';
+import type { Estimate } from './progress-meter.ts';
 
 /** Until everything is confirmed, `done` does not round to 100 %. */
 const MAX_INCOMPLETE_DONE = 0.99;

@@ -1,7 +1,7 @@
 // Holds the value of `fastSync.status`. It exists before the replication starts, so that an app can
 // read the status at once.
-import type { Status } from '../../public-types.js';
-import { UNKNOWN_PROGRESS } from './status-progress.js';
+import type { Status } from '../../public-types.ts';
+import { UNKNOWN_PROGRESS } from './status-progress.ts';
 
 export class StatusStore {
   #current: Status = {

@@ -1,31 +1,31 @@
 // Derives `fastSync.status` from the events of a replication, or of both directions of a `sync`.
 // Pending uploads are only counted while the app observes it, and it is only saved if the app has
 // ever done so. A value that is not kept up to date is `null`.
-import { hasErrorClass } from '../../http/error-classes.js';
-import type { Liveness } from '../../http/liveness.js';
-import type { HookEvent, Hooks, Outcome } from '../../pipeline/hooks.js';
-import { globals } from '../../platform/environment.js';
-import { type EventEmitter, isLive } from '../../pouchdb-internals/members.js';
-import { leavesOfAll } from '../../protocol/revisions.js';
-import { scopeOf } from '../../protocol/scope.js';
-import type { RevisionRef } from '../../protocol/types.js';
-import type { Status } from '../../public-types.js';
+import { hasErrorClass } from '../../http/error-classes.ts';
+import type { Liveness } from '../../http/liveness.ts';
+import type { HookEvent, Hooks, Outcome } from '../../pipeline/hooks.ts';
+import { globals } from '../../platform/environment.ts';
+import { type EventEmitter, isLive } from '../../pouchdb-internals/members.ts';
+import { leavesOfAll } from '../../protocol/revisions.ts';
+import { scopeOf } from '../../protocol/scope.ts';
+import type { RevisionRef } from '../../protocol/types.ts';
+import type { Status } from '../../public-types.ts';
 import {
   type AttemptView,
   type Call,
   type CallDirection,
   pushOf,
-} from '../../replication/extension.js';
-import { getString } from '../../util/guards.js';
-import { hash } from '../../util/hash.js';
-import { canonicalUrl } from '../../util/url.js';
-import type { RemoteState } from '../pending/remote-state.js';
-import { createMeterHooks } from './meter-hooks.js';
-import { ProgressMeter } from './progress-meter.js';
-import { loadStatus, type SavedStatus, saveStatus } from './saved-status.js';
-import { combineEstimates, type Progress, UNKNOWN_PROGRESS } from './status-progress.js';
-import type { StatusStore } from './status-store.js';
-import { type EditTracking, UploadCounter } from './upload-counter.js';
+} from '../../replication/extension.ts';
+import { getString } from '../../util/guards.ts';
+import { hash } from '../../util/hash.ts';
+import { canonicalUrl } from '../../util/url.ts';
+import type { RemoteState } from '../pending/remote-state.ts';
+import { createMeterHooks } from './meter-hooks.ts';
+import { ProgressMeter } from './progress-meter.ts';
+import { loadStatus, type SavedStatus, saveStatus } from './saved-status.ts';
+import { combineEstimates, type Progress, UNKNOWN_PROGRESS } from './status-progress.ts';
+import type { StatusStore } from './status-store.ts';
+import { type EditTracking, UploadCounter } from './upload-counter.ts';
 
 type State = Status['state'];
 

@@ -1,18 +1,18 @@
 // Counts pending uploads for the status, and decides whether a push that has caught up is up to
 // date.
-import { serverOf } from '../../databases/open.js';
-import { startInterval } from '../../platform/timers.js';
-import { isLive } from '../../pouchdb-internals/members.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { RevisionRef } from '../../protocol/types.js';
-import { createAbortController, sleep } from '../../util/async.js';
-import { type PendingScan, scanPending } from '../pending/find-pending.js';
-import { onRecordsChange } from '../pending/record-events.js';
-import { RecordRepair, type RecordRepairOptions } from '../pending/record-repair.js';
-import type { StartedPush } from '../pending/remote-state.js';
-import { trackComparison } from '../pending/running-comparisons.js';
-import { watchLocalChanges } from './local-changes.js';
-import { PendingCount } from './pending-count.js';
+import { serverOf } from '../../databases/open.ts';
+import { startInterval } from '../../platform/timers.ts';
+import { isLive } from '../../pouchdb-internals/members.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { RevisionRef } from '../../protocol/types.ts';
+import { createAbortController, sleep } from '../../util/async.ts';
+import { type PendingScan, scanPending } from '../pending/find-pending.ts';
+import { onRecordsChange } from '../pending/record-events.ts';
+import { RecordRepair, type RecordRepairOptions } from '../pending/record-repair.ts';
+import type { StartedPush } from '../pending/remote-state.ts';
+import { trackComparison } from '../pending/running-comparisons.ts';
+import { watchLocalChanges } from './local-changes.ts';
+import { PendingCount } from './pending-count.ts';
 
 /** The interval between counts during a pull. Each count reads everything that was pulled since. */
 const POLL_INTERVAL_MS = 10_000;

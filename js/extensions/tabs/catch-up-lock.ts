@@ -11,13 +11,13 @@
 // Afterwards, the replication continues from the holder's checkpoint, but only if that covers every
 // change that it would have transferred itself. Otherwise it continues from its own starting point.
 // Nothing else depends on the lock, so a lost message or a stolen lock only costs time.
-import type { Log } from '../../core/log.js';
-import type { StartWait } from '../../pipeline/hooks.js';
-import type { DirectionName } from '../../replication/emitters.js';
-import { awaitLater, Notifier, onAbort, sleep, throwIfAborted } from '../../util/async.js';
-import { getProperty, isRecord } from '../../util/guards.js';
-import { holdLock } from '../../util/web-locks.js';
-import type { Progress } from '../status/status-progress.js';
+import type { Log } from '../../core/log.ts';
+import type { StartWait } from '../../pipeline/hooks.ts';
+import type { DirectionName } from '../../replication/emitters.ts';
+import { awaitLater, Notifier, onAbort, sleep, throwIfAborted } from '../../util/async.ts';
+import { getProperty, isRecord } from '../../util/guards.ts';
+import { holdLock } from '../../util/web-locks.ts';
+import type { Progress } from '../status/status-progress.ts';
 
 /**
  * How often a waiting tab asks for a report. The holder needs no timer, which a browser would

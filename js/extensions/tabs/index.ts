@@ -1,19 +1,19 @@
 // Lets one tab catch up for all that run the same replication. This file decides which replications
 // share a lock, and which of their checkpoints are valid for other tabs. catch-up-lock.ts explains it.
-import { isDenial } from '../../core/errors.js';
-import type { Hooks } from '../../pipeline/hooks.js';
-import { globals } from '../../platform/environment.js';
-import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
-import { type ReplicateOptions } from '../../pouchdb-internals/members.js';
-import { scopeOf } from '../../protocol/scope.js';
-import type { Seq } from '../../protocol/types.js';
-import type { DirectionName } from '../../replication/emitters.js';
-import type { AttemptView, Call, CallDirection, Extension } from '../../replication/extension.js';
-import type { ServerPair } from '../../replication/server-pair.js';
-import { onAbort } from '../../util/async.js';
-import { redactedUrl } from '../../util/url.js';
-import { statusTrackerOf } from '../status/index.js';
-import { CatchUpLock } from './catch-up-lock.js';
+import { isDenial } from '../../core/errors.ts';
+import type { Hooks } from '../../pipeline/hooks.ts';
+import { globals } from '../../platform/environment.ts';
+import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.ts';
+import { type ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import { scopeOf } from '../../protocol/scope.ts';
+import type { Seq } from '../../protocol/types.ts';
+import type { DirectionName } from '../../replication/emitters.ts';
+import type { AttemptView, Call, CallDirection, Extension } from '../../replication/extension.ts';
+import type { ServerPair } from '../../replication/server-pair.ts';
+import { onAbort } from '../../util/async.ts';
+import { redactedUrl } from '../../util/url.ts';
+import { statusTrackerOf } from '../status/index.ts';
+import { CatchUpLock } from './catch-up-lock.ts';
 
 /**
  * A page with this many changes is a backlog, which only one tab should download. For fewer,

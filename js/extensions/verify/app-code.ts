@@ -1,15 +1,15 @@
 // Lists the code of the app through which documents pass between a local database and a server. Any
 // of it may encrypt them, or keep them private.
-import { isGlobalFetchReplaced } from '../../http/replaced-fetch.js';
-import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.js';
-import type { PouchInstance } from '../../pouchdb-internals/members.js';
+import { isGlobalFetchReplaced } from '../../http/replaced-fetch.ts';
+import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.ts';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
 import {
   isBuiltinHttpMethod,
   isBuiltinMethod,
   isWrapped,
-} from '../../pouchdb-internals/wrappers.js';
-import { getProperty } from '../../util/guards.js';
-import { hash } from '../../util/hash.js';
+} from '../../pouchdb-internals/wrappers.ts';
+import { getProperty } from '../../util/guards.ts';
+import { hash } from '../../util/hash.ts';
 
 const WRAPPABLE_METHODS = ['bulkDocs', 'bulkGet', 'changes', 'get'] as const;
 

@@ -2,18 +2,18 @@
 //
 // PouchDB derives a revision from the document's JSON, in which every `Blob` is `{}`. So two devices
 // that attach different photos under one name get the same revision, and only the first is uploaded.
-import { BUILTIN_BATCH_SIZE } from '../../core/options.js';
-import { findUnreadable, readAttachment } from '../../databases/common/attachments.js';
-import type { Downloader } from '../../databases/common/downloader.js';
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { forEachPart } from '../../pipeline/transfer.js';
-import { decodeBase64 } from '../../platform/binary.js';
-import { computeDigest } from '../../platform/md5.js';
-import { docsOf } from '../../protocol/bulk-get-results.js';
-import { attachmentsOf, descendsFrom, revisionOf } from '../../protocol/revisions.js';
-import type { Doc, RevisionRef } from '../../protocol/types.js';
-import { isString } from '../../util/guards.js';
-import { groupBy } from '../../util/lists.js';
+import { BUILTIN_BATCH_SIZE } from '../../core/options.ts';
+import { findUnreadable, readAttachment } from '../../databases/common/attachments.ts';
+import type { Downloader } from '../../databases/common/downloader.ts';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { forEachPart } from '../../pipeline/transfer.ts';
+import { decodeBase64 } from '../../platform/binary.ts';
+import { computeDigest } from '../../platform/md5.ts';
+import { docsOf } from '../../protocol/bulk-get-results.ts';
+import { attachmentsOf, descendsFrom, revisionOf } from '../../protocol/revisions.ts';
+import type { Doc, RevisionRef } from '../../protocol/types.ts';
+import { isString } from '../../util/guards.ts';
+import { groupBy } from '../../util/lists.ts';
 
 /**
  * Returns the IDs of the documents with an attachment that the server cannot deliver.

@@ -1,24 +1,24 @@
 // Compares a local database with a server in both directions, and repairs what it is allowed to.
-import { Log } from '../../core/log.js';
-import { StatsCollector } from '../../core/stats.js';
-import { LocalDatabase } from '../../databases/local/local-database.js';
-import { withDatabase } from '../../databases/open.js';
-import { isRemote } from '../../databases/remote-database.js';
-import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.js';
-import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
-import type { Options, VerifyOptions, VerifyResult } from '../../public-types.js';
-import { ServerPair } from '../../replication/server-pair.js';
-import { createChildController, onAbort } from '../../util/async.js';
-import { callListener } from '../../util/listeners.js';
-import { redactedUrl } from '../../util/url.js';
-import { compressionHooksOf } from '../compression/index.js';
-import { scanPending } from '../pending/find-pending.js';
-import { compareLeaves, type ComparisonParams } from '../pending/leaf-comparison.js';
-import { RemoteState } from '../pending/remote-state.js';
-import { hasWriteQuorum } from '../pending/write-quorum.js';
-import { findDifferentAttachments } from './attachments.js';
-import { createLocalPurgeFinder, createServerPurgeFinder, type PurgeFinder } from './purges.js';
-import { type Direction, filterOf } from './sync-setups.js';
+import { Log } from '../../core/log.ts';
+import { StatsCollector } from '../../core/stats.ts';
+import { LocalDatabase } from '../../databases/local/local-database.ts';
+import { withDatabase } from '../../databases/open.ts';
+import { isRemote } from '../../databases/remote-database.ts';
+import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import { UNFILTERED_SCOPE } from '../../protocol/scope.ts';
+import type { Options, VerifyOptions, VerifyResult } from '../../public-types.ts';
+import { ServerPair } from '../../replication/server-pair.ts';
+import { createChildController, onAbort } from '../../util/async.ts';
+import { callListener } from '../../util/listeners.ts';
+import { redactedUrl } from '../../util/url.ts';
+import { compressionHooksOf } from '../compression/index.ts';
+import { scanPending } from '../pending/find-pending.ts';
+import { compareLeaves, type ComparisonParams } from '../pending/leaf-comparison.ts';
+import { RemoteState } from '../pending/remote-state.ts';
+import { hasWriteQuorum } from '../pending/write-quorum.ts';
+import { findDifferentAttachments } from './attachments.ts';
+import { createLocalPurgeFinder, createServerPurgeFinder, type PurgeFinder } from './purges.ts';
+import { type Direction, filterOf } from './sync-setups.ts';
 
 export interface DirectionPlan {
   /** The filter and the batch limits of the app's replication. */

@@ -1,12 +1,12 @@
 // Adds `fastSync.verify()` to a replication, and remembers its setup for the exported `verify()`.
-import { normalizeOptions } from '../../pouchdb-internals/replication-options.js';
-import { UNFILTERED_SCOPE } from '../../protocol/scope.js';
-import type { VerifyResult } from '../../public-types.js';
-import type { Call, CallDirection, Extension } from '../../replication/extension.js';
-import { assertValid } from '../pending/find-pending.js';
-import { compareDatabases, type DirectionPlan } from './comparison.js';
-import { assertVerifyOptions } from './options.js';
-import { type Direction, filterOf, rememberSetup, storeSetup } from './sync-setups.js';
+import { normalizeOptions } from '../../pouchdb-internals/replication-options.ts';
+import { UNFILTERED_SCOPE } from '../../protocol/scope.ts';
+import type { VerifyResult } from '../../public-types.ts';
+import type { Call, CallDirection, Extension } from '../../replication/extension.ts';
+import { assertValid } from '../pending/find-pending.ts';
+import { compareDatabases, type DirectionPlan } from './comparison.ts';
+import { assertVerifyOptions } from './options.ts';
+import { type Direction, filterOf, rememberSetup, storeSetup } from './sync-setups.ts';
 
 export const verification: Extension = {
   describe(call) {

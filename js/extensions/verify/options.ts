@@ -1,6 +1,6 @@
 // Validates the options that both forms of `verify()` have.
-import type { VerifyOptions } from '../../public-types.js';
-import { hasMethod, isRecord } from '../../util/guards.js';
+import type { VerifyOptions } from '../../public-types.ts';
+import { hasMethod, isRecord } from '../../util/guards.ts';
 
 /** @throws {TypeError} */
 export function assertVerifyOptions(options: unknown): asserts options is VerifyOptions {

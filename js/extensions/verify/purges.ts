@@ -1,21 +1,21 @@
 // Finds the documents that a database may lack because they were purged there. A purge leaves no
 // trace of its documents on a server, so a repair cannot tell it from a loss, and leaves them alone.
-import { hasStatus } from '../../core/errors.js';
-import type { CheckpointDatabase } from '../../databases/checkpoint-database.js';
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { readLocalDoc } from '../../databases/local/plugin-docs.js';
-import { getBuiltinReplicate, type ReplicateOptions } from '../../pouchdb-internals/members.js';
-import { computeReplicationId } from '../../pouchdb-internals/replication-id.js';
-import { purgeCountOf } from '../../protocol/database-info.js';
-import { generationOf, isDeletion } from '../../protocol/revisions.js';
-import { scopeOf } from '../../protocol/scope.js';
-import { seqNumber } from '../../protocol/sequences.js';
-import type { Change, DocLeaves } from '../../protocol/types.js';
-import { getNumber, getString, isArray } from '../../util/guards.js';
-import type { Withheld } from '../pending/leaf-comparison.js';
-import { PURGES_DOC_ID } from '../pending/leaf-snapshot.js';
-import { UploadRecordView } from '../pending/record-view.js';
-import type { RemoteState } from '../pending/remote-state.js';
+import { hasStatus } from '../../core/errors.ts';
+import type { CheckpointDatabase } from '../../databases/checkpoint-database.ts';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { readLocalDoc } from '../../databases/local/plugin-docs.ts';
+import { getBuiltinReplicate, type ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import { computeReplicationId } from '../../pouchdb-internals/replication-id.ts';
+import { purgeCountOf } from '../../protocol/database-info.ts';
+import { generationOf, isDeletion } from '../../protocol/revisions.ts';
+import { scopeOf } from '../../protocol/scope.ts';
+import { seqNumber } from '../../protocol/sequences.ts';
+import type { Change, DocLeaves } from '../../protocol/types.ts';
+import { getNumber, getString, isArray } from '../../util/guards.ts';
+import type { Withheld } from '../pending/leaf-comparison.ts';
+import { PURGES_DOC_ID } from '../pending/leaf-snapshot.ts';
+import { UploadRecordView } from '../pending/record-view.ts';
+import type { RemoteState } from '../pending/remote-state.ts';
 
 /** @param missing - Changes with only the leaves that the target lacks. */
 export type PurgeFinder = (missing: Change[]) => Promise<Withheld[]>;

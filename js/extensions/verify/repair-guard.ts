@@ -1,12 +1,12 @@
 // Decides whether the exported `verify()` may repair. It is not given the app's sync, so its
 // arguments have to show that it transfers nothing which that sync would leave out or encrypt.
-import { FastSyncError } from '../../core/errors.js';
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.js';
-import { canonicalUrl } from '../../util/url.js';
-import { findAppCode, placeOf } from './app-code.js';
-import type { DirectionPlan, DirectionPlans } from './comparison.js';
-import { type Direction, filterOf, loadSetups, type SyncSetup } from './sync-setups.js';
+import { FastSyncError } from '../../core/errors.ts';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import { canonicalUrl } from '../../util/url.ts';
+import { findAppCode, placeOf } from './app-code.ts';
+import type { DirectionPlan, DirectionPlans } from './comparison.ts';
+import { type Direction, filterOf, loadSetups, type SyncSetup } from './sync-setups.ts';
 
 export interface RequestedDirection {
   options: ReplicateOptions;

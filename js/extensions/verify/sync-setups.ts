@@ -2,19 +2,19 @@
 //
 // The replications of one PouchDB instance add up. The first one of a new instance replaces what is
 // stored for its direction, because a new version of the app may sync in another way.
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { readLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.js';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { readLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.ts';
 import {
   type DatabaseArgument,
   type DatabaseOptions,
   isPouchInstance,
   type PouchInstance,
   type ReplicateOptions,
-} from '../../pouchdb-internals/members.js';
-import { scopeOf, UNFILTERED_SCOPE } from '../../protocol/scope.js';
-import { getProperty, isArrayOf, isString } from '../../util/guards.js';
-import { canonicalUrl, isUrl } from '../../util/url.js';
-import { findAppCode } from './app-code.js';
+} from '../../pouchdb-internals/members.ts';
+import { scopeOf, UNFILTERED_SCOPE } from '../../protocol/scope.ts';
+import { getProperty, isArrayOf, isString } from '../../util/guards.ts';
+import { canonicalUrl, isUrl } from '../../util/url.ts';
+import { findAppCode } from './app-code.ts';
 
 /** Bounds the stored document if an app uses many filters. The oldest is dropped. */
 const MAX_FILTERS = 20;

@@ -6,13 +6,13 @@
 //   data of another leaf. It then rejects every write after which that leaf would win.
 // - Both IndexedDB adapters throw in an event handler if they cannot find the data, so that
 //   `getAttachment` never settles.
-import { type BinaryData, byteLengthOf, encodeBase64 } from '../../platform/binary.js';
-import { attachmentsOf } from '../../protocol/revisions.js';
-import type { Attachment, Doc, WholeDocument } from '../../protocol/types.js';
-import { getProperty, isRecord } from '../../util/guards.js';
-import type { PouchInstance } from '../members.js';
-import { openExisting, promisifyRequest, usesIndexedDb } from './indexed-db.js';
-import { compactsOnWrite } from './level-changes.js';
+import { type BinaryData, byteLengthOf, encodeBase64 } from '../../platform/binary.ts';
+import { attachmentsOf } from '../../protocol/revisions.ts';
+import type { Attachment, Doc, WholeDocument } from '../../protocol/types.ts';
+import { getProperty, isRecord } from '../../util/guards.ts';
+import type { PouchInstance } from '../members.ts';
+import { openExisting, promisifyRequest, usesIndexedDb } from './indexed-db.ts';
+import { compactsOnWrite } from './level-changes.ts';
 
 /** The object store of `idb` that holds attachment data by digest. */
 const IDB_ATTACHMENT_STORE = 'attach-store';

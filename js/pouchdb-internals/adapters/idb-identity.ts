@@ -1,12 +1,12 @@
 // Ties a PouchDB instance to the IndexedDB database that it first opened. Opening a database by
 // name creates it, and after a logout the same name may belong to the next user's database.
-import { DatabaseDeletedError, inspectError } from '../../core/errors.js';
-import { unrefTimer } from '../../platform/environment.js';
-import { startTimeout } from '../../platform/timers.js';
-import { getString } from '../../util/guards.js';
-import { getBuiltinMethod } from '../builtin-code.js';
-import type { PouchInstance } from '../members.js';
-import { getIndexedDbName, openExisting, promisifyRequest } from './indexed-db.js';
+import { DatabaseDeletedError, inspectError } from '../../core/errors.ts';
+import { unrefTimer } from '../../platform/environment.ts';
+import { startTimeout } from '../../platform/timers.ts';
+import { getString } from '../../util/guards.ts';
+import { getBuiltinMethod } from '../builtin-code.ts';
+import type { PouchInstance } from '../members.ts';
+import { getIndexedDbName, openExisting, promisifyRequest } from './indexed-db.ts';
 
 /**
  * How long the connection of a successful check stays open. It is notified of a deletion, so calls

@@ -5,14 +5,14 @@ import {
   FastSyncError,
   hasPluginCode,
   inspectError,
-} from '../../core/errors.js';
-import type { Log } from '../../core/log.js';
-import type { ErrorCode } from '../../public-types.js';
-import { fromCallback, sleep } from '../../util/async.js';
-import type { PouchInstance } from '../members.js';
-import { assertSameDatabase, isKnownToBeDeleted } from './idb-identity.js';
-import { usesIndexedDb } from './indexed-db.js';
-import { repairSeqCounter } from './per-tab-sequences.js';
+} from '../../core/errors.ts';
+import type { Log } from '../../core/log.ts';
+import type { ErrorCode } from '../../public-types.ts';
+import { fromCallback, sleep } from '../../util/async.ts';
+import type { PouchInstance } from '../members.ts';
+import { assertSameDatabase, isKnownToBeDeleted } from './idb-identity.ts';
+import { usesIndexedDb } from './indexed-db.ts';
+import { repairSeqCounter } from './per-tab-sequences.ts';
 
 /**
  * The delay before a closed database is reopened. If the browser closed it in order to delete it,

@@ -1,6 +1,6 @@
 // Direct access to the IndexedDB database behind PouchDB's `idb` and `indexeddb` adapters.
-import { globals } from '../../platform/environment.js';
-import type { PouchInstance } from '../members.js';
+import { globals } from '../../platform/environment.ts';
+import type { PouchInstance } from '../members.ts';
 
 export function usesIndexedDb(db: PouchInstance): boolean {
   return Boolean(globals.indexedDB) && (db.adapter === 'idb' || db.adapter === 'indexeddb');

@@ -3,7 +3,7 @@
 // If a document's newest revision is a losing conflict, the adapter reads the winner's body
 // separately and without a lock. An edit can compact that body away first, and the adapter then
 // throws an uncaught TypeError.
-import type { AdapterChanges, AdapterChangesOptions, PouchInstance } from '../members.js';
+import type { AdapterChanges, AdapterChangesOptions, PouchInstance } from '../members.ts';
 
 const LEVEL_ADAPTERS = ['leveldb', 'memory', 'localstorage'];
 

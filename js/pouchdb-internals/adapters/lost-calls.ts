@@ -1,12 +1,12 @@
 // Detects calls to a local database that will never settle. PouchDB loses some calls whose
 // IndexedDB transaction was aborted. A call that is queued after other transactions is not lost,
 // however long it takes, so only the time in which the database is idle counts.
-import { FastSyncError } from '../../core/errors.js';
-import { sleep } from '../../util/async.js';
-import type { PouchInstance } from '../members.js';
-import { assertSameDatabase } from './idb-identity.js';
-import { isConnectionClosed } from './idb-recovery.js';
-import { usesIndexedDb, waitForWrites } from './indexed-db.js';
+import { FastSyncError } from '../../core/errors.ts';
+import { sleep } from '../../util/async.ts';
+import type { PouchInstance } from '../members.ts';
+import { assertSameDatabase } from './idb-identity.ts';
+import { isConnectionClosed } from './idb-recovery.ts';
+import { usesIndexedDb, waitForWrites } from './indexed-db.ts';
 
 /** The interval between checks of a pending call. Most calls settle before the first one. */
 const CHECK_INTERVAL_MS = 5_000;

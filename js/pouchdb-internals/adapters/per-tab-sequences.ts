@@ -8,12 +8,12 @@
 //   Lock for each database that it has opened.
 // - If the tab with the lowest counter saved last, a new tab cannot write at all: its next sequence
 //   is taken, and after the failure PouchDB reopens the database with the same counter.
-import { globals } from '../../platform/environment.js';
-import { getNumber, isRecord } from '../../util/guards.js';
-import { canonicalUrl } from '../../util/url.js';
-import { holdLock } from '../../util/web-locks.js';
-import type { PouchInstance } from '../members.js';
-import { openExisting } from './indexed-db.js';
+import { globals } from '../../platform/environment.ts';
+import { getNumber, isRecord } from '../../util/guards.ts';
+import { canonicalUrl } from '../../util/url.ts';
+import { holdLock } from '../../util/web-locks.ts';
+import type { PouchInstance } from '../members.ts';
+import { openExisting } from './indexed-db.ts';
 
 /**
  * How often a live feed checks for this tab's writes at earlier sequences. It bounds their delay.

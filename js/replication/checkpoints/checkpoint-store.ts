@@ -1,7 +1,7 @@
 // Reads and writes the checkpoint document of one database, and remembers its last known state.
-import { hasStatus } from '../../core/errors.js';
-import type { CheckpointDatabase } from '../../databases/checkpoint-database.js';
-import type { RequestFailures } from '../../http/request-failures.js';
+import { hasStatus } from '../../core/errors.ts';
+import type { CheckpointDatabase } from '../../databases/checkpoint-database.ts';
+import type { RequestFailures } from '../../http/request-failures.ts';
 import {
   type CheckpointDoc,
   type CheckpointEntry,
@@ -10,8 +10,8 @@ import {
   findSession,
   isEarlier,
   withEntry,
-} from '../../protocol/checkpoint.js';
-import { throwIfAborted, whenSettled } from '../../util/async.js';
+} from '../../protocol/checkpoint.ts';
+import { throwIfAborted, whenSettled } from '../../util/async.ts';
 
 /** A response that is newer than this is still current enough to base a write on. */
 const MAX_RESPONSE_AGE_MS = 500;

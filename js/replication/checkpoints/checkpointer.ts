@@ -1,37 +1,37 @@
 // Writes the position of one attempt to both databases, in the background. The position at which a
 // replication resumes may lag behind the documents, but is never ahead of them. Each write also
 // checks that the database was not restored.
-import { inspectError } from '../../core/errors.js';
-import type { Log } from '../../core/log.js';
-import { RestartRequiredError } from '../../core/restarts.js';
-import type { CheckpointDatabase } from '../../databases/checkpoint-database.js';
-import type { LocalDatabase } from '../../databases/local/local-database.js';
-import { isLocal, isPlainRemote } from '../../databases/open.js';
-import { isThrottled, mayBeOutage } from '../../http/error-classes.js';
-import type { RequestFailures } from '../../http/request-failures.js';
-import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.js';
-import type { ReplicateOptions } from '../../pouchdb-internals/members.js';
+import { inspectError } from '../../core/errors.ts';
+import type { Log } from '../../core/log.ts';
+import { RestartRequiredError } from '../../core/restarts.ts';
+import type { CheckpointDatabase } from '../../databases/checkpoint-database.ts';
+import type { LocalDatabase } from '../../databases/local/local-database.ts';
+import { isLocal, isPlainRemote } from '../../databases/open.ts';
+import { isThrottled, mayBeOutage } from '../../http/error-classes.ts';
+import type { RequestFailures } from '../../http/request-failures.ts';
+import { usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.ts';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.ts';
 import {
   type CheckpointDoc,
   type CheckpointPosition,
   findSharedEntry,
   findSharedSeq,
   isEarlier,
-} from '../../protocol/checkpoint.js';
-import { isRelativeSeq } from '../../protocol/sequences.js';
-import type { Seq } from '../../protocol/types.js';
+} from '../../protocol/checkpoint.ts';
+import { isRelativeSeq } from '../../protocol/sequences.ts';
+import type { Seq } from '../../protocol/types.ts';
 import {
   awaitLater,
   Notifier,
   onAbort,
   throwIfAborted,
   withGracePeriod,
-} from '../../util/async.js';
-import { CheckpointStore, type WriteOptions } from './checkpoint-store.js';
-import type { OutageGuard } from './outage-guard.js';
-import type { OutageProbe } from './outage-probe.js';
-import type { OwnCheckpoint } from './own-checkpoint.js';
-import type { RestoreDetector } from './restore-detector.js';
+} from '../../util/async.ts';
+import { CheckpointStore, type WriteOptions } from './checkpoint-store.ts';
+import type { OutageGuard } from './outage-guard.ts';
+import type { OutageProbe } from './outage-probe.ts';
+import type { OwnCheckpoint } from './own-checkpoint.ts';
+import type { RestoreDetector } from './restore-detector.ts';
 
 /**
  * The delay of a checkpoint in a backlog, and the minimum time between two. Each costs up to four

@@ -3,8 +3,8 @@
 // The server may have been restored meanwhile, from a backup that has the last checkpoint, but not
 // what the attempt has read or uploaded since. It then reuses its sequences, so a later checkpoint
 // would skip changes for good. PouchDB is protected by stopping at the first failed request.
-import { RestartRequiredError } from '../../core/restarts.js';
-import type { RequestFailures } from '../../http/request-failures.js';
+import { RestartRequiredError } from '../../core/restarts.ts';
+import type { RequestFailures } from '../../http/request-failures.ts';
 
 /** Belongs to one attempt. */
 export class OutageGuard {

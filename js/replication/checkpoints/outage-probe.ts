@@ -1,8 +1,8 @@
 // Requests the checkpoint of a server that the option `checkpoint` excludes. There is nothing to
 // compare, but the request fails during an outage, which reading ahead would otherwise hide.
-import { mayBeOutage } from '../../http/error-classes.js';
-import type { RequestFailures } from '../../http/request-failures.js';
-import type { CheckpointStore } from './checkpoint-store.js';
+import { mayBeOutage } from '../../http/error-classes.ts';
+import type { RequestFailures } from '../../http/request-failures.ts';
+import type { CheckpointStore } from './checkpoint-store.ts';
 
 /** Lives as long as the replication. */
 export class OutageProbe {

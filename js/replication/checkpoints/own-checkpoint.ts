@@ -2,8 +2,8 @@
 //
 // Filters with the same source text share their checkpoint documents, even if a closure or the user
 // makes them select other changes. A new attempt therefore does not start after its own checkpoint.
-import { type CheckpointDoc, findSession, isEarlier } from '../../protocol/checkpoint.js';
-import type { Seq } from '../../protocol/types.js';
+import { type CheckpointDoc, findSession, isEarlier } from '../../protocol/checkpoint.ts';
+import type { Seq } from '../../protocol/types.ts';
 
 /** Lives as long as the replication, across its attempts. */
 export class OwnCheckpoint {

@@ -1,10 +1,10 @@
 // Detects that a database was restored or recreated, because its checkpoint has gone back. Nothing
 // else looks for a restore. For a backup that has the last checkpoint, see outage-guard.ts.
-import { RestartRequiredError } from '../../core/restarts.js';
-import type { Database } from '../../databases/database.js';
-import type { CheckpointDoc } from '../../protocol/checkpoint.js';
-import { canonicalUrl } from '../../util/url.js';
-import type { CheckpointStore } from './checkpoint-store.js';
+import { RestartRequiredError } from '../../core/restarts.ts';
+import type { Database } from '../../databases/database.ts';
+import type { CheckpointDoc } from '../../protocol/checkpoint.ts';
+import { canonicalUrl } from '../../util/url.ts';
+import type { CheckpointStore } from './checkpoint-store.ts';
 
 /**
  * If a checkpoint goes back more often in a row, its reads are probably stale because of a cache.

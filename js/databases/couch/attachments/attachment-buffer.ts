@@ -1,6 +1,6 @@
 // Collects the bytes of one attachment as they arrive, checks them against the document's stub, and
 // converts them to the form that PouchDB stores.
-import { maxBytesWith } from '../../../http/size-limits.js';
+import { maxBytesWith } from '../../../http/size-limits.ts';
 import {
   allocateBuffer,
   type BinaryData,
@@ -9,12 +9,12 @@ import {
   concatBinary,
   isBytes,
   readBytes,
-} from '../../../platform/binary.js';
-import { isNodeBuild } from '../../../platform/environment.js';
-import { gunzip } from '../../../platform/gzip.js';
-import { Md5 } from '../../../platform/md5.js';
-import type { Attachment } from '../../../protocol/types.js';
-import { findMismatch, type ReceivedData } from './integrity.js';
+} from '../../../platform/binary.ts';
+import { isNodeBuild } from '../../../platform/environment.ts';
+import { gunzip } from '../../../platform/gzip.ts';
+import { Md5 } from '../../../platform/md5.ts';
+import type { Attachment } from '../../../protocol/types.ts';
+import { findMismatch, type ReceivedData } from './integrity.ts';
 
 /** In browsers, chunks move into a `Blob` at this size, because a `Blob` can be kept on disk. */
 const BLOB_THRESHOLD_BYTES = 4 * 1024 * 1024;

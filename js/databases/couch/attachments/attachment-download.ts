@@ -11,38 +11,38 @@ import {
   isMissingRevision,
   type RequestContext,
   requestError,
-} from '../../../core/errors.js';
-import { isThrottled, mayBeOutage, responseStatusOf } from '../../../http/error-classes.js';
+} from '../../../core/errors.ts';
+import { isThrottled, mayBeOutage, responseStatusOf } from '../../../http/error-classes.ts';
 import {
   type AdapterInit,
   getHeader,
   type HttpResponse,
   isHtml,
   JSON_HEADERS,
-} from '../../../http/types.js';
-import { type BinaryData, byteLengthOf } from '../../../platform/binary.js';
-import { computeDigest } from '../../../platform/md5.js';
-import { isBulkGetResult, isDoc } from '../../../protocol/bulk-get-results.js';
+} from '../../../http/types.ts';
+import { type BinaryData, byteLengthOf } from '../../../platform/binary.ts';
+import { computeDigest } from '../../../platform/md5.ts';
+import { isBulkGetResult, isDoc } from '../../../protocol/bulk-get-results.ts';
 import {
   attachmentPath,
   documentPath,
   hasAttachmentPath,
   hasSafeAttachmentPath,
   hasSafeDocumentPath,
-} from '../../../protocol/paths.js';
-import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
-import type { Attachment, BulkGetRow, Doc } from '../../../protocol/types.js';
-import { getString, isArray } from '../../../util/guards.js';
-import { startsAsHtml } from '../../common/attachments.js';
-import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
+} from '../../../protocol/paths.ts';
+import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.ts';
+import type { Attachment, BulkGetRow, Doc } from '../../../protocol/types.ts';
+import { getString, isArray } from '../../../util/guards.ts';
+import { startsAsHtml } from '../../common/attachments.ts';
+import { type DownloadContext, StreamedRequest } from '../streamed-request.ts';
 import {
   contradictsDigest,
   findMismatch,
   integrityCheckerOf,
   receiveBase64,
   type ReceivedData,
-} from './integrity.js';
-import { OPERATION, type ResponseBody, ResumableGet } from './resumable-get.js';
+} from './integrity.ts';
+import { OPERATION, type ResponseBody, ResumableGet } from './resumable-get.ts';
 
 /** What the downloads of a revision's attachments share, for all of their tries. */
 export interface SharedResponses {

@@ -1,23 +1,23 @@
 // Sends a planned `_bulk_get` request for all attachments of some documents. The response is
 // multipart, or JSON with the data in base64. Whatever does not arrive intact gets a GET afterwards.
 import type { MultipartHost } from '../../../../pkg/engine.js';
-import { InvalidPartError } from '../../../core/errors.js';
-import type { Log } from '../../../core/log.js';
-import { readChunks } from '../../../http/body.js';
-import { getHeader, type HttpResponse } from '../../../http/types.js';
-import { createTextDecoder, isBytes } from '../../../platform/binary.js';
-import { docsOf, isDoc } from '../../../protocol/bulk-get-results.js';
-import { attachmentsOf, revisionKey, revisionOf } from '../../../protocol/revisions.js';
-import type { Attachment, Doc } from '../../../protocol/types.js';
-import { isString } from '../../../util/guards.js';
+import { InvalidPartError } from '../../../core/errors.ts';
+import type { Log } from '../../../core/log.ts';
+import { readChunks } from '../../../http/body.ts';
+import { getHeader, type HttpResponse } from '../../../http/types.ts';
+import { createTextDecoder, isBytes } from '../../../platform/binary.ts';
+import { docsOf, isDoc } from '../../../protocol/bulk-get-results.ts';
+import { attachmentsOf, revisionKey, revisionOf } from '../../../protocol/revisions.ts';
+import type { Attachment, Doc } from '../../../protocol/types.ts';
+import { isString } from '../../../util/guards.ts';
 import {
   bulkGetInit,
   type DownloadContext,
   StreamedRequest,
   streamResults,
-} from '../streamed-request.js';
-import { AttachmentBuffer } from './attachment-buffer.js';
-import { receiveBase64, type ReceivedData } from './integrity.js';
+} from '../streamed-request.ts';
+import { AttachmentBuffer } from './attachment-buffer.ts';
+import { receiveBase64, type ReceivedData } from './integrity.ts';
 
 /** The data of a document's attachments, by their names. */
 export type ReceivedAttachments = Map<string, ReceivedData>;

@@ -3,17 +3,17 @@
 // Data that does not match its stub is either damaged, or the stub describes other bytes: the
 // server may store them compressed, or a proxy or the app's `fetch` may decrypt them. Unless the
 // server confirms the former, a second download decides: damage does not recur in the same place.
-import type { Log } from '../../../core/log.js';
+import type { Log } from '../../../core/log.ts';
 import {
   base64ToBytes,
   type BinaryData,
   byteLengthOf,
   concatBinary,
-} from '../../../platform/binary.js';
-import { Md5 } from '../../../platform/md5.js';
-import type { PouchInstance } from '../../../pouchdb-internals/members.js';
-import type { Attachment } from '../../../protocol/types.js';
-import { whenSettled } from '../../../util/async.js';
+} from '../../../platform/binary.ts';
+import { Md5 } from '../../../platform/md5.ts';
+import type { PouchInstance } from '../../../pouchdb-internals/members.ts';
+import type { Attachment } from '../../../protocol/types.ts';
+import { whenSettled } from '../../../util/async.ts';
 
 /** The downloads of one attachment: enough for a damaged one, and for two that agree. */
 const MAX_DOWNLOADS = 3;

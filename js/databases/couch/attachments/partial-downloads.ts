@@ -1,6 +1,6 @@
 // Keeps the start of interrupted attachment downloads, for all attempts of a call.
-import type { Attachment } from '../../../protocol/types.js';
-import type { AttachmentBuffer } from './attachment-buffer.js';
+import type { Attachment } from '../../../protocol/types.ts';
+import type { AttachmentBuffer } from './attachment-buffer.ts';
 
 export interface PartialDownload {
   readonly digest: string;

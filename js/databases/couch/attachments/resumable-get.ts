@@ -3,20 +3,20 @@
 // Only the digest decides whether joined bytes are right. Across origins, CouchDB neither exposes
 // `Content-Range` nor allows `If-Range`, whereas `Range: bytes=N-` needs no permission.
 // See https://fetch.spec.whatwg.org/#cors-safelisted-request-header
-import { hasStatus } from '../../../core/errors.js';
-import { bodyOf, readChunks } from '../../../http/body.js';
-import { isPermanent, mayBeOutage } from '../../../http/error-classes.js';
-import { getHeader, type HttpResponse } from '../../../http/types.js';
-import { type BinaryData, byteLengthOf, isBytes } from '../../../platform/binary.js';
-import { isNodeBuild } from '../../../platform/environment.js';
-import { computeDigest } from '../../../platform/md5.js';
-import { attachmentsOf } from '../../../protocol/revisions.js';
-import type { Attachment, Doc } from '../../../protocol/types.js';
-import { totalStubBytes } from '../../common/attachments.js';
-import { type DownloadContext, StreamedRequest } from '../streamed-request.js';
-import { AttachmentBuffer } from './attachment-buffer.js';
-import { isVerifiable } from './integrity.js';
-import type { PartialDownload } from './partial-downloads.js';
+import { hasStatus } from '../../../core/errors.ts';
+import { bodyOf, readChunks } from '../../../http/body.ts';
+import { isPermanent, mayBeOutage } from '../../../http/error-classes.ts';
+import { getHeader, type HttpResponse } from '../../../http/types.ts';
+import { type BinaryData, byteLengthOf, isBytes } from '../../../platform/binary.ts';
+import { isNodeBuild } from '../../../platform/environment.ts';
+import { computeDigest } from '../../../platform/md5.ts';
+import { attachmentsOf } from '../../../protocol/revisions.ts';
+import type { Attachment, Doc } from '../../../protocol/types.ts';
+import { totalStubBytes } from '../../common/attachments.ts';
+import { type DownloadContext, StreamedRequest } from '../streamed-request.ts';
+import { AttachmentBuffer } from './attachment-buffer.ts';
+import { isVerifiable } from './integrity.ts';
+import type { PartialDownload } from './partial-downloads.ts';
 
 export const OPERATION = 'Fetching attachments';
 

@@ -1,12 +1,12 @@
 // A bounded cache of the latest attachments, until a pull has caught up. With it, attachments with the
 // same digest share a download, as in notes from one template. It outlives an attempt, so the next one
 // does not repeat the downloads that were waiting behind a failure.
-import { type BinaryData, concatBinary, isBytes } from '../../../platform/binary.js';
-import { computeDigest } from '../../../platform/md5.js';
-import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.js';
-import type { Attachment, Doc } from '../../../protocol/types.js';
-import { totalStubBytes } from '../../common/attachments.js';
-import { isVerifiable, type ReceivedData, type VerifiableStub } from './integrity.js';
+import { type BinaryData, concatBinary, isBytes } from '../../../platform/binary.ts';
+import { computeDigest } from '../../../platform/md5.ts';
+import { attachmentsOf, isCompressibleType } from '../../../protocol/revisions.ts';
+import type { Attachment, Doc } from '../../../protocol/types.ts';
+import { totalStubBytes } from '../../common/attachments.ts';
+import { isVerifiable, type ReceivedData, type VerifiableStub } from './integrity.ts';
 
 /** A smaller attachment costs less in a bulk response than the GETs that sharing it may take. */
 const MIN_SHARED_BYTES = 32 * 1024;

@@ -1,42 +1,42 @@
 // Downloads the documents of one attempt from a server. All of them are items of one job, so the
 // planner prefetches across batches, and one buffer covers documents and attachments.
 import pMap from 'p-map';
-import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
-import { canGunzip } from '../../../platform/gzip.js';
-import { matchByDocument } from '../../../protocol/bulk-get-results.js';
-import { averageDocBytes } from '../../../protocol/database-info.js';
+import { BUILTIN_BATCH_SIZE } from '../../../core/options.ts';
+import { canGunzip } from '../../../platform/gzip.ts';
+import { matchByDocument } from '../../../protocol/bulk-get-results.ts';
+import { averageDocBytes } from '../../../protocol/database-info.ts';
 import {
   attachmentsOf,
   groupRevisions,
   revisionOf,
   toDocLeaves,
-} from '../../../protocol/revisions.js';
+} from '../../../protocol/revisions.ts';
 import type {
   BulkGetResult,
   DatabaseInfo,
   Doc,
   DocLeaves,
   RevisionRef,
-} from '../../../protocol/types.js';
-import { awaitLater, throwIfAborted } from '../../../util/async.js';
-import { flatMap } from '../../../util/lists.js';
-import { restoreAttachments, totalStubBytes } from '../../common/attachments.js';
+} from '../../../protocol/types.ts';
+import { awaitLater, throwIfAborted } from '../../../util/async.ts';
+import { flatMap } from '../../../util/lists.ts';
+import { restoreAttachments, totalStubBytes } from '../../common/attachments.ts';
 import type {
   DownloadContext,
   Downloader,
   DownloaderOptions,
   FetchJob,
   FetchResult,
-} from '../../common/downloader.js';
-import { maxBufferBytesOf } from '../../common/read-sizer.js';
-import { BulkAttachmentRequest } from '../attachments/bulk-attachments.js';
-import { findSharingDocs } from '../attachments/shared-downloads.js';
-import { defaultDownloadLimits, defaultReadSettings, Job } from '../job.js';
-import type { PlannedRequest } from '../planned-request.js';
-import type { Server } from '../server/server.js';
-import type { ResultsPart } from '../streamed-request.js';
-import { DocumentDownload } from './document-download.js';
-import { readRevisions } from './read-revisions.js';
+} from '../../common/downloader.ts';
+import { maxBufferBytesOf } from '../../common/read-sizer.ts';
+import { BulkAttachmentRequest } from '../attachments/bulk-attachments.ts';
+import { findSharingDocs } from '../attachments/shared-downloads.ts';
+import { defaultDownloadLimits, defaultReadSettings, Job } from '../job.ts';
+import type { PlannedRequest } from '../planned-request.ts';
+import type { Server } from '../server/server.ts';
+import type { ResultsPart } from '../streamed-request.ts';
+import { DocumentDownload } from './document-download.ts';
+import { readRevisions } from './read-revisions.ts';
 
 /** Documents that are looked up in the target at once. */
 const MAX_CONCURRENT_LOOKUPS = 20;

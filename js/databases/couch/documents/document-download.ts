@@ -3,39 +3,39 @@
 //
 // They arrive with stubs. The data of each comes from the target if that has the same
 // bytes, and otherwise from the request that the planner chooses.
-import { inspectError, revisionError } from '../../../core/errors.js';
-import type { BinaryData } from '../../../platform/binary.js';
-import { isWrapped } from '../../../pouchdb-internals/wrappers.js';
-import { attachmentsOf, isCompressibleType, revisionOf } from '../../../protocol/revisions.js';
+import { inspectError, revisionError } from '../../../core/errors.ts';
+import type { BinaryData } from '../../../platform/binary.ts';
+import { isWrapped } from '../../../pouchdb-internals/wrappers.ts';
+import { attachmentsOf, isCompressibleType, revisionOf } from '../../../protocol/revisions.ts';
 import type {
   Attachment,
   Doc,
   DocLeaves,
   LackingFiles,
   RevisionRef,
-} from '../../../protocol/types.js';
-import { totalJsonLength } from '../../../util/json.js';
-import { flatMap } from '../../../util/lists.js';
+} from '../../../protocol/types.ts';
+import { totalJsonLength } from '../../../util/json.ts';
+import { flatMap } from '../../../util/lists.ts';
 import {
   findReusable,
   type ReadFromTarget,
   setAttachmentData,
   toLackingFiles,
   totalStubBytes,
-} from '../../common/attachments.js';
+} from '../../common/attachments.ts';
 import {
   addOutcome,
   type FetchResult,
   type RevisionRead,
   type Undelivered,
-} from '../../common/downloader.js';
-import type { Database } from '../../database.js';
-import { AttachmentDownload, type SharedResponses } from '../attachments/attachment-download.js';
-import type { ReceivedAttachments } from '../attachments/bulk-attachments.js';
-import { integrityCheckerOf } from '../attachments/integrity.js';
-import type { Outcome } from '../planned-request.js';
-import type { Server } from '../server/server.js';
-import type { DownloadContext } from '../streamed-request.js';
+} from '../../common/downloader.ts';
+import type { Database } from '../../database.ts';
+import { AttachmentDownload, type SharedResponses } from '../attachments/attachment-download.ts';
+import type { ReceivedAttachments } from '../attachments/bulk-attachments.ts';
+import { integrityCheckerOf } from '../attachments/integrity.ts';
+import type { Outcome } from '../planned-request.ts';
+import type { Server } from '../server/server.ts';
+import type { DownloadContext } from '../streamed-request.ts';
 
 const UNREAD_ERROR = 'the revision was not read';
 

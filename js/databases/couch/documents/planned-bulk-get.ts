@@ -3,23 +3,23 @@
 // The planner decides the size, concurrency and retries of the requests, and restores their order.
 // Unlike in a replication, the caller's options fix the query, and the server's results are
 // returned as they are, including those for missing revisions.
-import { badShapeError } from '../../../core/errors.js';
-import type { StatsCollector } from '../../../core/stats.js';
-import { isTimeout } from '../../../http/error-classes.js';
-import { decodeBase64 } from '../../../platform/binary.js';
-import type { BulkGetQuery } from '../../../pouchdb-internals/members.js';
-import { docsOf, isBulkGetResult } from '../../../protocol/bulk-get-results.js';
-import type { BulkGetEntry, BulkGetResponse, BulkGetResult } from '../../../protocol/types.js';
-import { isArrayOf } from '../../../util/guards.js';
-import { defaultReadSettings, Job, postOnce } from '../job.js';
-import type { PlannedRequest } from '../planned-request.js';
-import type { Server } from '../server/server.js';
+import { badShapeError } from '../../../core/errors.ts';
+import type { StatsCollector } from '../../../core/stats.ts';
+import { isTimeout } from '../../../http/error-classes.ts';
+import { decodeBase64 } from '../../../platform/binary.ts';
+import type { BulkGetQuery } from '../../../pouchdb-internals/members.ts';
+import { docsOf, isBulkGetResult } from '../../../protocol/bulk-get-results.ts';
+import type { BulkGetEntry, BulkGetResponse, BulkGetResult } from '../../../protocol/types.ts';
+import { isArrayOf } from '../../../util/guards.ts';
+import { defaultReadSettings, Job, postOnce } from '../job.ts';
+import type { PlannedRequest } from '../planned-request.ts';
+import type { Server } from '../server/server.ts';
 import {
   bulkGetInit,
   type ResultsPart,
   StreamedRequest,
   streamResults,
-} from '../streamed-request.js';
+} from '../streamed-request.ts';
 
 const OPERATION = 'Fetching documents';
 

@@ -5,22 +5,22 @@ import {
   isMissingRevision,
   type RequestContext,
   requestError,
-} from '../../../core/errors.js';
-import { ACCEPT_JSON } from '../../../http/types.js';
-import type { Method } from '../../../pouchdb-internals/members.js';
-import { bulkGetWithHistories, isWrapped } from '../../../pouchdb-internals/wrappers.js';
-import { isBulkGetResult, parseBulkGetResults } from '../../../protocol/bulk-get-results.js';
-import { documentPath, hasSafeDocumentPath } from '../../../protocol/paths.js';
-import { generationOf } from '../../../protocol/revisions.js';
-import type { BulkGetEntry, BulkGetResult, RevisionRef } from '../../../protocol/types.js';
-import { totalJsonLength } from '../../../util/json.js';
+} from '../../../core/errors.ts';
+import { ACCEPT_JSON } from '../../../http/types.ts';
+import type { Method } from '../../../pouchdb-internals/members.ts';
+import { bulkGetWithHistories, isWrapped } from '../../../pouchdb-internals/wrappers.ts';
+import { isBulkGetResult, parseBulkGetResults } from '../../../protocol/bulk-get-results.ts';
+import { documentPath, hasSafeDocumentPath } from '../../../protocol/paths.ts';
+import { generationOf } from '../../../protocol/revisions.ts';
+import type { BulkGetEntry, BulkGetResult, RevisionRef } from '../../../protocol/types.ts';
+import { totalJsonLength } from '../../../util/json.ts';
 import {
   bulkGetInit,
   type DownloadContext,
   type ResultsPart,
   StreamedRequest,
   streamResults,
-} from '../streamed-request.js';
+} from '../streamed-request.ts';
 
 const OPERATION = 'Fetching documents';
 

@@ -1,15 +1,15 @@
 // Holds the rows that were read from a server's changes feed until they are taken as pages. If the
 // rows include documents, it also keeps the pages within the memory limit.
-import { badShapeError, type RequestContext } from '../../../core/errors.js';
-import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';
-import { includesDocs } from '../../../protocol/changes.js';
-import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
-import type { Notifier } from '../../../util/async.js';
-import { totalJsonLength } from '../../../util/json.js';
-import { type FeedOptions, type FeedPage, FIRST_PAGE_ROWS } from '../../common/changes-reader.js';
-import { ReadSizer } from '../../common/read-sizer.js';
-import type { Server } from '../server/server.js';
-import type { PageSizer } from './page-sizer.js';
+import { badShapeError, type RequestContext } from '../../../core/errors.ts';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.ts';
+import { includesDocs } from '../../../protocol/changes.ts';
+import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.ts';
+import type { Notifier } from '../../../util/async.ts';
+import { totalJsonLength } from '../../../util/json.ts';
+import { type FeedOptions, type FeedPage, FIRST_PAGE_ROWS } from '../../common/changes-reader.ts';
+import { ReadSizer } from '../../common/read-sizer.ts';
+import type { Server } from '../server/server.ts';
+import type { PageSizer } from './page-sizer.ts';
 
 /**
  * The first documents are requested once this many rows have arrived. A feed that PouchDB would

@@ -1,18 +1,18 @@
 // Reads the changes feed of a server: page by page until it has caught up, and then with long polls.
-import { nextPollDelayMs, stopPolling, tryAcquireSlot } from '../../../http/longpoll-slots.js';
+import { nextPollDelayMs, stopPolling, tryAcquireSlot } from '../../../http/longpoll-slots.ts';
 import {
   buildChangesRequest,
   type ChangesResponse,
   includesDocs,
   parseChangesResponse,
-} from '../../../protocol/changes.js';
-import { formatSeq } from '../../../protocol/sequences.js';
-import type { RawFeedRow, Seq } from '../../../protocol/types.js';
-import { Notifier, onAbort, throwIfAborted } from '../../../util/async.js';
-import type { ChangesReader, FeedPage } from '../../common/changes-reader.js';
-import { ChangeBuffer, type CouchReaderOptions } from './change-buffer.js';
-import { FeedClient, type FeedParts, type FeedRequest } from './feed-client.js';
-import { PageSizer } from './page-sizer.js';
+} from '../../../protocol/changes.ts';
+import { formatSeq } from '../../../protocol/sequences.ts';
+import type { RawFeedRow, Seq } from '../../../protocol/types.ts';
+import { Notifier, onAbort, throwIfAborted } from '../../../util/async.ts';
+import type { ChangesReader, FeedPage } from '../../common/changes-reader.ts';
+import { ChangeBuffer, type CouchReaderOptions } from './change-buffer.ts';
+import { FeedClient, type FeedParts, type FeedRequest } from './feed-client.ts';
+import { PageSizer } from './page-sizer.ts';
 
 /** A large page may be this many times larger than the target for a page with documents. */
 const LARGE_PAGE_FACTOR = 2;

@@ -3,20 +3,20 @@
 //
 // A `fetch` or proxy that buffers responses shows no progress until they are complete, so what is
 // learned about their timeouts outlives the attempt.
-import { badShapeError, hasStatus, type RequestContext } from '../../../core/errors.js';
-import { CutoffError, parseJsonResponse, streamText } from '../../../http/body.js';
-import { Deadline } from '../../../http/deadline.js';
+import { badShapeError, hasStatus, type RequestContext } from '../../../core/errors.ts';
+import { CutoffError, parseJsonResponse, streamText } from '../../../http/body.ts';
+import { Deadline } from '../../../http/deadline.ts';
 import {
   hasErrorClass,
   isPermanent,
   isThrottled,
   isTimeout,
   mayBeOutage,
-} from '../../../http/error-classes.js';
-import type { EarlyResults } from '../../../http/results-parser.js';
-import { retryAfterOf } from '../../../http/retry-after.js';
-import { ResponseTooLargeError } from '../../../http/size-limits.js';
-import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.js';
+} from '../../../http/error-classes.ts';
+import type { EarlyResults } from '../../../http/results-parser.ts';
+import { retryAfterOf } from '../../../http/retry-after.ts';
+import { ResponseTooLargeError } from '../../../http/size-limits.ts';
+import { ACCEPT_JSON, JSON_HEADERS } from '../../../http/types.ts';
 import {
   buildChangesPath,
   buildChangesRequest,
@@ -25,20 +25,20 @@ import {
   isRawFeedRow,
   type PageParams,
   parseChangesResponse,
-} from '../../../protocol/changes.js';
-import { isSeq } from '../../../protocol/sequences.js';
-import type { RawFeedRow } from '../../../protocol/types.js';
+} from '../../../protocol/changes.ts';
+import { isSeq } from '../../../protocol/sequences.ts';
+import type { RawFeedRow } from '../../../protocol/types.ts';
 import {
   createChildController,
   type Notifier,
   onAbort,
   throwIfAborted,
-} from '../../../util/async.js';
-import { getProperty } from '../../../util/guards.js';
-import type { Interruption } from '../../common/changes-reader.js';
-import type { Server } from '../server/server.js';
-import { type ChangeBuffer, type CouchReaderOptions, feedContextOf } from './change-buffer.js';
-import type { FailedTry, FeedRequestKind, PageSizer } from './page-sizer.js';
+} from '../../../util/async.ts';
+import { getProperty } from '../../../util/guards.ts';
+import type { Interruption } from '../../common/changes-reader.ts';
+import type { Server } from '../server/server.ts';
+import { type ChangeBuffer, type CouchReaderOptions, feedContextOf } from './change-buffer.ts';
+import type { FailedTry, FeedRequestKind, PageSizer } from './page-sizer.ts';
 
 /**
  * Limit on the extension of a page's timeout: about five minutes with the default `stallTimeout`.

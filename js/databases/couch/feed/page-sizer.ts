@@ -4,15 +4,15 @@
 //
 // A server may search for a long time to fill a filtered page, and a proxy may hold back its rows
 // until then. So those pages start at PouchDB's size, and only grow as far as the search is fast.
-import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.js';
+import { BUILTIN_BATCH_SIZE, builtinReadSize } from '../../../core/options.ts';
 import {
   isNetworkError,
   isThrottled,
   isTimeout,
   mayBeOutage,
-} from '../../../http/error-classes.js';
-import type { PageParams } from '../../../protocol/changes.js';
-import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../../common/changes-reader.js';
+} from '../../../http/error-classes.ts';
+import type { PageParams } from '../../../protocol/changes.ts';
+import { FIRST_PAGE_ROWS, MAX_PAGE_ROWS } from '../../common/changes-reader.ts';
 
 /** The size of a row without a sequence, with one leaf and a UUID for its ID, rounded up. */
 const TYPICAL_ROW_BYTES = 128;

@@ -1,24 +1,24 @@
 // Runs the plugin's own reader of a server's feed below the wrappers of `db.changes`, such as those
 // of transform-pouch. That keeps its retries and timeouts. If a wrapper asks for other changes than
 // that reader delivers, the feed has to be read with `db.changes()` instead.
-import { RestartRequiredError } from '../../../core/restarts.js';
+import { RestartRequiredError } from '../../../core/restarts.ts';
 import {
   type ChangesFeed,
   type ChangesQuery,
   getEventEmitterClass,
-} from '../../../pouchdb-internals/members.js';
-import { withWrappers } from '../../../pouchdb-internals/wrappers.js';
-import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.js';
-import { awaitLater } from '../../../util/async.js';
-import { clone } from '../../../util/clone.js';
+} from '../../../pouchdb-internals/members.ts';
+import { withWrappers } from '../../../pouchdb-internals/wrappers.ts';
+import type { FeedRow, RawFeedRow, Seq } from '../../../protocol/types.ts';
+import { awaitLater } from '../../../util/async.ts';
+import { clone } from '../../../util/clone.ts';
 import {
   type ChangesReader,
   type FeedOptions,
   type FeedPage,
   lateEventWaitMs,
   readFeed,
-} from '../../common/changes-reader.js';
-import type { Server } from '../server/server.js';
+} from '../../common/changes-reader.ts';
+import type { Server } from '../server/server.ts';
 
 export interface WrappedReaderOptions extends FeedOptions {
   source: Server;

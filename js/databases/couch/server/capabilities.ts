@@ -3,7 +3,7 @@
 //
 // This only covers what TypeScript chooses. The planner chooses among the forms of `_bulk_get`, and
 // remembers their failures itself (src/link/method_support.rs). No entry is in both.
-import type { PouchInstance } from '../../../pouchdb-internals/members.js';
+import type { PouchInstance } from '../../../pouchdb-internals/members.ts';
 
 /**
  * How long a feature is avoided after the server has rejected it. One failed request in ten minutes

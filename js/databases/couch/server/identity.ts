@@ -1,13 +1,13 @@
 // Finds out which server this is, mostly from `GET /`: the database's ID, after which checkpoints
 // are named, and whether the server is CouchDB.
-import type { HttpResponse } from '../../../http/types.js';
-import type { PouchInstance } from '../../../pouchdb-internals/members.js';
-import { parseServerInfo, type ServerInfo } from '../../../protocol/database-info.js';
-import { isCouchDBSeq } from '../../../protocol/sequences.js';
-import type { Seq } from '../../../protocol/types.js';
-import { canonicalUrl, hasMalformedCredentials } from '../../../util/url.js';
-import type { InfoCache } from './info-cache.js';
-import { type Connection, type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
+import type { HttpResponse } from '../../../http/types.ts';
+import type { PouchInstance } from '../../../pouchdb-internals/members.ts';
+import { parseServerInfo, type ServerInfo } from '../../../protocol/database-info.ts';
+import { isCouchDBSeq } from '../../../protocol/sequences.ts';
+import type { Seq } from '../../../protocol/types.ts';
+import { canonicalUrl, hasMalformedCredentials } from '../../../util/url.ts';
+import type { InfoCache } from './info-cache.ts';
+import { type Connection, type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.ts';
 
 export interface IdentityOptions extends Connection {
   /** Its `GET /` must be answered with {@link Identity.earlierResponseTo}. */

@@ -1,14 +1,14 @@
 // Requests and caches the result of `GET /db`. As in PouchDB, that also creates a missing database.
-import { type RequestContext, requestError, statusError } from '../../../core/errors.js';
-import type { HttpClient } from '../../../http/client.js';
-import { Deadline } from '../../../http/deadline.js';
-import { usesBasicAuth } from '../../../http/lockout-guard.js';
-import { parseDatabaseInfo } from '../../../protocol/database-info.js';
-import type { DatabaseInfo } from '../../../protocol/types.js';
-import { resolveWithin } from '../../../util/async.js';
-import { getProperty } from '../../../util/guards.js';
-import { capabilitiesOf } from './capabilities.js';
-import { type Connection, type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.js';
+import { type RequestContext, requestError, statusError } from '../../../core/errors.ts';
+import type { HttpClient } from '../../../http/client.ts';
+import { Deadline } from '../../../http/deadline.ts';
+import { usesBasicAuth } from '../../../http/lockout-guard.ts';
+import { parseDatabaseInfo } from '../../../protocol/database-info.ts';
+import type { DatabaseInfo } from '../../../protocol/types.ts';
+import { resolveWithin } from '../../../util/async.ts';
+import { getProperty } from '../../../util/guards.ts';
+import { capabilitiesOf } from './capabilities.ts';
+import { type Connection, type MetadataRequests, OPTIONAL_RETRY_MS } from './metadata-requests.ts';
 
 const OPERATION = 'Reading the database information';
 

@@ -1,16 +1,16 @@
 // Sends the small GET requests that ask about a server or a database, and carry no documents.
-import type { Log } from '../../../core/log.js';
-import { readText, responseError } from '../../../http/body.js';
-import type { HttpClient } from '../../../http/client.js';
-import { isThrottled, mayBeOutage } from '../../../http/error-classes.js';
-import type { Health } from '../../../http/liveness.js';
-import { createHeadersLike, type HttpResponse, type RequestSettings } from '../../../http/types.js';
-import type { HttpOrigin } from '../../../pouchdb-internals/builtin-code.js';
-import type { PouchInstance } from '../../../pouchdb-internals/members.js';
-import { documentPath } from '../../../protocol/paths.js';
-import { createChildController, sleep } from '../../../util/async.js';
-import { adapterHeadersOf, type Endpoint } from '../../common/private-adapter.js';
-import type { Database } from '../../database.js';
+import type { Log } from '../../../core/log.ts';
+import { readText, responseError } from '../../../http/body.ts';
+import type { HttpClient } from '../../../http/client.ts';
+import { isThrottled, mayBeOutage } from '../../../http/error-classes.ts';
+import type { Health } from '../../../http/liveness.ts';
+import { createHeadersLike, type HttpResponse, type RequestSettings } from '../../../http/types.ts';
+import type { HttpOrigin } from '../../../pouchdb-internals/builtin-code.ts';
+import type { PouchInstance } from '../../../pouchdb-internals/members.ts';
+import { documentPath } from '../../../protocol/paths.ts';
+import { createChildController, sleep } from '../../../util/async.ts';
+import { adapterHeadersOf, type Endpoint } from '../../common/private-adapter.ts';
+import type { Database } from '../../database.ts';
 
 /** How long a request is retried if the replication can continue without it. */
 export const OPTIONAL_RETRY_MS = 2_000;

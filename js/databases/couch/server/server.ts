@@ -1,16 +1,16 @@
 // The connection to one database on a server, and what is known about both. The feed, downloads and
 // uploads of couch-database.ts send their requests through it.
-import { hideMisparsedUrl, messageOf } from '../../../core/errors.js';
-import { RestartRequiredError } from '../../../core/restarts.js';
-import type { StatsCollector } from '../../../core/stats.js';
-import { hasTrapped } from '../../../engine/trap-guard.js';
-import { parseJsonResponse, readText } from '../../../http/body.js';
-import { HttpClient } from '../../../http/client.js';
-import { markAsNetworkError } from '../../../http/error-classes.js';
-import { Liveness } from '../../../http/liveness.js';
-import { usesBasicAuth } from '../../../http/lockout-guard.js';
-import { expectParallelRequests } from '../../../http/node-agent.js';
-import { Transport } from '../../../http/transport.js';
+import { hideMisparsedUrl, messageOf } from '../../../core/errors.ts';
+import { RestartRequiredError } from '../../../core/restarts.ts';
+import type { StatsCollector } from '../../../core/stats.ts';
+import { hasTrapped } from '../../../engine/trap-guard.ts';
+import { parseJsonResponse, readText } from '../../../http/body.ts';
+import { HttpClient } from '../../../http/client.ts';
+import { markAsNetworkError } from '../../../http/error-classes.ts';
+import { Liveness } from '../../../http/liveness.ts';
+import { usesBasicAuth } from '../../../http/lockout-guard.ts';
+import { expectParallelRequests } from '../../../http/node-agent.ts';
+import { Transport } from '../../../http/transport.ts';
 import {
   type AdapterInit,
   getHeader,
@@ -18,29 +18,29 @@ import {
   isHtml,
   type RequestBody,
   type RequestSettings,
-} from '../../../http/types.js';
-import { diagnoseWithCredentials } from '../../../http/why-unreachable.js';
-import { isNodeBuild, preconnect } from '../../../platform/environment.js';
-import { CORE_METHODS } from '../../../pouchdb-internals/builtin-code.js';
-import type { PouchInstance } from '../../../pouchdb-internals/members.js';
-import { isBuiltinHttpMethod, isWrapped } from '../../../pouchdb-internals/wrappers.js';
-import type { DatabaseInfo } from '../../../protocol/types.js';
-import type { Options } from '../../../public-types.js';
-import { isRecord } from '../../../util/guards.js';
-import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../../util/url.js';
-import { BaseRemoteDatabase } from '../../common/base-database.js';
+} from '../../../http/types.ts';
+import { diagnoseWithCredentials } from '../../../http/why-unreachable.ts';
+import { isNodeBuild, preconnect } from '../../../platform/environment.ts';
+import { CORE_METHODS } from '../../../pouchdb-internals/builtin-code.ts';
+import type { PouchInstance } from '../../../pouchdb-internals/members.ts';
+import { isBuiltinHttpMethod, isWrapped } from '../../../pouchdb-internals/wrappers.ts';
+import type { DatabaseInfo } from '../../../protocol/types.ts';
+import type { Options } from '../../../public-types.ts';
+import { isRecord } from '../../../util/guards.ts';
+import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../../util/url.ts';
+import { BaseRemoteDatabase } from '../../common/base-database.ts';
 import {
   adapterHeadersOf,
   createDefaultFetch,
   createPrivateAdapter,
-} from '../../common/private-adapter.js';
-import { maxBufferBytesOf } from '../../common/read-sizer.js';
-import { PartialDownloads } from '../attachments/partial-downloads.js';
-import { SharedDownloads } from '../attachments/shared-downloads.js';
-import { type Capabilities, capabilitiesOf } from './capabilities.js';
-import { Identity } from './identity.js';
-import { InfoCache } from './info-cache.js';
-import { type Connection, MetadataRequests } from './metadata-requests.js';
+} from '../../common/private-adapter.ts';
+import { maxBufferBytesOf } from '../../common/read-sizer.ts';
+import { PartialDownloads } from '../attachments/partial-downloads.ts';
+import { SharedDownloads } from '../attachments/shared-downloads.ts';
+import { type Capabilities, capabilitiesOf } from './capabilities.ts';
+import { Identity } from './identity.ts';
+import { InfoCache } from './info-cache.ts';
+import { type Connection, MetadataRequests } from './metadata-requests.ts';
 
 export interface ServerOptions extends Connection {
   pluginOptions: Options;

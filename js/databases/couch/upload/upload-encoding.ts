@@ -8,13 +8,13 @@ import {
   encodeBase64,
   encodeBase64InParts,
   isBytes,
-} from '../../../platform/binary.js';
-import { isNodeBuild } from '../../../platform/environment.js';
-import { uploadedAttachmentsOf } from '../../../protocol/bulk-docs.js';
-import { attachmentsOf } from '../../../protocol/revisions.js';
-import type { Attachment, Doc } from '../../../protocol/types.js';
-import { isPlainObject } from '../../../util/clone.js';
-import { utf8Length } from '../../../util/json.js';
+} from '../../../platform/binary.ts';
+import { isNodeBuild } from '../../../platform/environment.ts';
+import { uploadedAttachmentsOf } from '../../../protocol/bulk-docs.ts';
+import { attachmentsOf } from '../../../protocol/revisions.ts';
+import type { Attachment, Doc } from '../../../protocol/types.ts';
+import { isPlainObject } from '../../../util/clone.ts';
+import { utf8Length } from '../../../util/json.ts';
 
 const BODY_START = '{"new_edits":false,"docs":[';
 const BODY_END = ']}';

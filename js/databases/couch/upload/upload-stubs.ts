@@ -13,15 +13,15 @@
 //   histories. One that was restored finds no ancestor, and rejects the stub.
 // - In a cluster, a replica can miss the base, and still learn its history from a conflict. There,
 //   the source must also show that no older ancestor has other data under the same name.
-import { computeDigest } from '../../../platform/md5.js';
-import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get-results.js';
-import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/revisions.js';
-import type { Attachment, Doc, LackingFiles } from '../../../protocol/types.js';
-import { toLackingFiles, totalStubBytes } from '../../common/attachments.js';
-import type { LookupRequest } from '../../common/write.js';
-import { lookUp } from '../job.js';
-import type { Server } from '../server/server.js';
-import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.js';
+import { computeDigest } from '../../../platform/md5.ts';
+import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get-results.ts';
+import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/revisions.ts';
+import type { Attachment, Doc, LackingFiles } from '../../../protocol/types.ts';
+import { toLackingFiles, totalStubBytes } from '../../common/attachments.ts';
+import type { LookupRequest } from '../../common/write.ts';
+import { lookUp } from '../job.ts';
+import type { Server } from '../server/server.ts';
+import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.ts';
 
 const OPERATION = 'Looking up attachments';
 

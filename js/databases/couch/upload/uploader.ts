@@ -3,24 +3,24 @@
 //
 // Attachments that the server has are sent as stubs. If that fails, the document is sent as PouchDB
 // would send it, before any later one.
-import { BUILTIN_BATCH_SIZE } from '../../../core/options.js';
-import { RestartRequiredError } from '../../../core/restarts.js';
-import { isPermanent } from '../../../http/error-classes.js';
-import { retryAfterOf } from '../../../http/retry-after.js';
-import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.js';
-import type { BulkDocsResult, Doc, WholeDocument } from '../../../protocol/types.js';
+import { BUILTIN_BATCH_SIZE } from '../../../core/options.ts';
+import { RestartRequiredError } from '../../../core/restarts.ts';
+import { isPermanent } from '../../../http/error-classes.ts';
+import { retryAfterOf } from '../../../http/retry-after.ts';
+import { findRejections, splitAtDesignDocs } from '../../../protocol/bulk-docs.ts';
+import type { BulkDocsResult, Doc, WholeDocument } from '../../../protocol/types.ts';
 import type {
   SendUpload,
   TransferSettings,
   WriteFunction,
   WriteRequest,
   WriteTally,
-} from '../../common/write.js';
-import { Job } from '../job.js';
-import type { PlannedRequest } from '../planned-request.js';
-import type { Server } from '../server/server.js';
-import { UploadEncoder } from './upload-encoding.js';
-import { copyWithStubs, removeCopies } from './upload-stubs.js';
+} from '../../common/write.ts';
+import { Job } from '../job.ts';
+import type { PlannedRequest } from '../planned-request.ts';
+import type { Server } from '../server/server.ts';
+import { UploadEncoder } from './upload-encoding.ts';
+import { copyWithStubs, removeCopies } from './upload-stubs.ts';
 
 const OPERATION = 'Writing documents';
 

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Log } from '../../../../js/core/log.js';
-import { Attempt } from '../../../../js/replication/attempt.js';
+import { Log } from '../../../../js/core/log.ts';
+import { Attempt } from '../../../../js/replication/attempt.ts';
 
 const createAttempt = () =>
   new Attempt({

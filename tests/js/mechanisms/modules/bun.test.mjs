@@ -6,7 +6,7 @@ import { test } from 'node:test';
 
 // The plugin detects Bun when it is loaded, so this has to come before the import.
 process.versions.bun = '1.3.5';
-const { streamText } = await import('../../../../js/http/body.js');
+const { streamText } = await import('../../../../js/http/body.ts');
 
 test('under Bun, reads a response without calling the `body` getter of node-fetch', async () => {
   const response = Object.defineProperty(new Response('{}'), 'body', {

@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CatchUpLock } from '../../../../js/extensions/tabs/catch-up-lock.js';
-import { sleep } from '../../../../js/util/async.js';
+import { CatchUpLock } from '../../../../js/extensions/tabs/catch-up-lock.ts';
+import { sleep } from '../../../../js/util/async.ts';
 import '../../../support/virtual-time.mjs';
 
 /** Long enough for many polls. */

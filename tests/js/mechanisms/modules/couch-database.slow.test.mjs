@@ -3,19 +3,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { postOnce } from '../../../../js/databases/couch/job.js';
-import { openDatabase } from '../../../../js/databases/open.js';
-import { LockoutGuard } from '../../../../js/http/lockout-guard.js';
-import fastSync from '../../../../js/index.js';
-import { Log } from '../../../../js/core/log.js';
-import { StatsCollector } from '../../../../js/core/stats.js';
+import { postOnce } from '../../../../js/databases/couch/job.ts';
+import { openDatabase } from '../../../../js/databases/open.ts';
+import { LockoutGuard } from '../../../../js/http/lockout-guard.ts';
+import fastSync from '../../../../js/index.ts';
+import { Log } from '../../../../js/core/log.ts';
+import { StatsCollector } from '../../../../js/core/stats.ts';
 import { faults } from '../../../../tools/servers/fake-couchdb/index.mjs';
 import { loadFreshPouchDB } from '../../../support/pouchdb.mjs';
 import { setupServer } from '../../../support/fixtures.mjs';
 import '../../../support/virtual-time.mjs';
 
-/** @import { CouchDatabase } from '../../../../js/databases/couch/couch-database.js' */
-/** @import { JsonRequest } from '../../../../js/databases/couch/server/server.js' */
+/** @import { CouchDatabase } from '../../../../js/databases/couch/couch-database.ts' */
+/** @import { JsonRequest } from '../../../../js/databases/couch/server/server.ts' */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 

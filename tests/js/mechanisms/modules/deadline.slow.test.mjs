@@ -3,22 +3,22 @@
 import assert from 'node:assert/strict';
 import http from 'node:http';
 import { test } from 'node:test';
-import { openDatabase } from '../../../../js/databases/open.js';
-import { StreamedRequest } from '../../../../js/databases/couch/streamed-request.js';
-import { Job, postOnce } from '../../../../js/databases/couch/job.js';
-import { createDeferred } from '../../../../js/util/async.js';
-import { streamText } from '../../../../js/http/body.js';
-import { RequestFailures } from '../../../../js/http/request-failures.js';
-import fastSync from '../../../../js/index.js';
-import { Log } from '../../../../js/core/log.js';
-import { StatsCollector } from '../../../../js/core/stats.js';
+import { openDatabase } from '../../../../js/databases/open.ts';
+import { StreamedRequest } from '../../../../js/databases/couch/streamed-request.ts';
+import { Job, postOnce } from '../../../../js/databases/couch/job.ts';
+import { createDeferred } from '../../../../js/util/async.ts';
+import { streamText } from '../../../../js/http/body.ts';
+import { RequestFailures } from '../../../../js/http/request-failures.ts';
+import fastSync from '../../../../js/index.ts';
+import { Log } from '../../../../js/core/log.ts';
+import { StatsCollector } from '../../../../js/core/stats.ts';
 import { faults } from '../../../../tools/servers/fake-couchdb/index.mjs';
 import { startFaultProxy } from '../../../support/fault-proxy.mjs';
 import { setupServer } from '../../../support/fixtures.mjs';
 import { loadFreshPouchDB } from '../../../support/pouchdb.mjs';
 import '../../../support/virtual-time.mjs';
 
-/** @import { CouchDatabase } from '../../../../js/databases/couch/couch-database.js' */
+/** @import { CouchDatabase } from '../../../../js/databases/couch/couch-database.ts' */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const STALLED = { code: 'fast_sync_stalled' };

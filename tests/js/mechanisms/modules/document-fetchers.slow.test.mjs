@@ -4,11 +4,11 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { openDatabase } from '../../../../js/databases/open.js';
-import { LockoutGuard } from '../../../../js/http/lockout-guard.js';
-import fastSync from '../../../../js/index.js';
-import { Log } from '../../../../js/core/log.js';
-import { StatsCollector } from '../../../../js/core/stats.js';
+import { openDatabase } from '../../../../js/databases/open.ts';
+import { LockoutGuard } from '../../../../js/http/lockout-guard.ts';
+import fastSync from '../../../../js/index.ts';
+import { Log } from '../../../../js/core/log.ts';
+import { StatsCollector } from '../../../../js/core/stats.ts';
 import { faults } from '../../../../tools/servers/fake-couchdb/index.mjs';
 import { loadFreshPouchDB, createLocalDb } from '../../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../../support/fixtures.mjs';
@@ -19,11 +19,11 @@ import {
 } from '../../../support/snapshot.mjs';
 import '../../../support/virtual-time.mjs';
 
-/** @import { CouchDatabase } from '../../../../js/databases/couch/couch-database.js' */
-/** @import { DownloadContext } from '../../../../js/databases/common/downloader.js' */
-/** @import { FetchResult } from '../../../../js/databases/common/downloader.js' */
-/** @import { Doc, RevisionRef } from '../../../../js/protocol/types.js' */
-/** @import { Options } from '../../../../js/public-types.js' */
+/** @import { CouchDatabase } from '../../../../js/databases/couch/couch-database.ts' */
+/** @import { DownloadContext } from '../../../../js/databases/common/downloader.ts' */
+/** @import { FetchResult } from '../../../../js/databases/common/downloader.ts' */
+/** @import { Doc, RevisionRef } from '../../../../js/protocol/types.ts' */
+/** @import { Options } from '../../../../js/public-types.ts' */
 /** @import { Database } from '../../../../tools/servers/fake-couchdb/database.mjs' */
 /** @import { FakeCouchDBOptions } from '../../../../tools/servers/fake-couchdb/index.mjs' */
 

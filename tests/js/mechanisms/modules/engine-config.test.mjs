@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTask } from 'node:timers/promises';
-import { loadEngine } from '../../../../js/engine/load-engine.js';
+import { loadEngine } from '../../../../js/engine/load-engine.ts';
 
 /** @import { JobKind, JobSettings, RequestPlan } from '../../../../pkg/engine.js' */
 

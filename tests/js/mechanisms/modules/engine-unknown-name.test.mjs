@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { loadEngine } from '../../../../js/engine/load-engine.js';
-import { onTrap } from '../../../../js/engine/trap-guard.js';
+import { loadEngine } from '../../../../js/engine/load-engine.ts';
+import { onTrap } from '../../../../js/engine/trap-guard.ts';
 
 test('stops the engine if the host reports an unknown class of error', async () => {
   const Engine = await loadEngine();

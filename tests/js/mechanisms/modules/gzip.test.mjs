@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { gunzip } from '../../../../js/platform/gzip.js';
+import { gunzip } from '../../../../js/platform/gzip.ts';
 
 const BYTE_COUNT = 1_000_000;
 const COMPRESSED = new Uint8Array(gzipSync(new Uint8Array(BYTE_COUNT)));

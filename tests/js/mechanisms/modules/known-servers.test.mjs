@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LocalDatabase } from '../../../../js/databases/local/local-database.js';
-import { cacheServer, loadCachedServer } from '../../../../js/databases/local/known-servers.js';
-import { Log } from '../../../../js/core/log.js';
+import { LocalDatabase } from '../../../../js/databases/local/local-database.ts';
+import { cacheServer, loadCachedServer } from '../../../../js/databases/local/known-servers.ts';
+import { Log } from '../../../../js/core/log.ts';
 import { createLocalDb, loadFreshPouchDB } from '../../../support/pouchdb.mjs';
 
-/** @import { PouchInstance } from '../../../../js/pouchdb-internals/members.js' */
+/** @import { PouchInstance } from '../../../../js/pouchdb-internals/members.ts' */
 
 const PouchDB = loadFreshPouchDB();
 

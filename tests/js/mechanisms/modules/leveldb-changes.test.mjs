@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { guardLevelChanges } from '../../../../js/pouchdb-internals/adapters/level-changes.js';
+import { guardLevelChanges } from '../../../../js/pouchdb-internals/adapters/level-changes.ts';
 import { getPouchVariants } from '../../../support/parity.mjs';
 import { waitTurns } from '../../../support/event-loop.mjs';
 import { waitForEvent, waitFor } from '../../../support/record-events.mjs';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withEntry } from '../../../../js/protocol/checkpoint.js';
-import { OwnCheckpoint } from '../../../../js/replication/checkpoints/own-checkpoint.js';
+import { withEntry } from '../../../../js/protocol/checkpoint.ts';
+import { OwnCheckpoint } from '../../../../js/replication/checkpoints/own-checkpoint.ts';
 
 /** @param {Record<string, number>} seqsBySession Oldest session first. */
 function makeDoc(seqsBySession) {

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { AttachmentBuffer } from '../../../../js/databases/couch/attachments/attachment-buffer.js';
-import { PartialDownloads } from '../../../../js/databases/couch/attachments/partial-downloads.js';
+import { AttachmentBuffer } from '../../../../js/databases/couch/attachments/attachment-buffer.ts';
+import { PartialDownloads } from '../../../../js/databases/couch/attachments/partial-downloads.ts';
 
 function createPartial(digest, totalBytes) {
   const buffer = new AttachmentBuffer();

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ProgressMeter } from '../../../../js/extensions/status/progress-meter.js';
-import { RevisionSet } from '../../../../js/protocol/revision-set.js';
+import { ProgressMeter } from '../../../../js/extensions/status/progress-meter.ts';
+import { RevisionSet } from '../../../../js/protocol/revision-set.ts';
 
 const row = (id, ...revs) => ({ id, leaves: revs.map((rev) => ({ id, rev })) });
 

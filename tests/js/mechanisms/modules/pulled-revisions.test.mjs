@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PulledRevisions } from '../../../../js/replication/pulled-revisions.js';
+import { PulledRevisions } from '../../../../js/replication/pulled-revisions.ts';
 
 const revisionOf = (page, row) => ({ id: `note-${page}-${row}`, rev: '1-a' });
 

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import { computeDigest } from '../../../../js/platform/md5.js';
-import { encodeBase64 } from '../../../../js/platform/binary.js';
+import { computeDigest } from '../../../../js/platform/md5.ts';
+import { encodeBase64 } from '../../../../js/platform/binary.ts';
 
 /**
  * @param {Buffer} bytes

@@ -1,10 +1,10 @@
 // Tests the limit on consecutive restarts. The plugin is loaded from its source files, because the
 // package does not export the error that causes a restart.
 
-import { RestartRequiredError } from '../../../../js/core/restarts.js';
+import { RestartRequiredError } from '../../../../js/core/restarts.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fastSync from '../../../../js/index.js';
+import fastSync from '../../../../js/index.ts';
 import { createLocalDb, loadFreshPouchDB } from '../../../support/pouchdb.mjs';
 import { setupServer } from '../../../support/fixtures.mjs';
 import '../../../support/virtual-time.mjs';

@@ -4,10 +4,10 @@
 
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
-import { streamText } from '../../../../js/http/body.js';
+import { streamText } from '../../../../js/http/body.ts';
 
-/** @import { EarlyResults } from '../../../../js/http/results-parser.js' */
-/** @import { HttpResponse } from '../../../../js/http/types.js' */
+/** @import { EarlyResults } from '../../../../js/http/results-parser.ts' */
+/** @import { HttpResponse } from '../../../../js/http/types.ts' */
 
 /** An arbitrary size, so that chunks end at many different positions within a result. */
 const BULK_GET_CHUNK_BYTES = 777;

@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { FastSyncError } from '../../../../js/core/errors.js';
-import { classifyError } from '../../../../js/http/error-classes.js';
-import { parseRetryAfter } from '../../../../js/http/retry-after.js';
+import { FastSyncError } from '../../../../js/core/errors.ts';
+import { classifyError } from '../../../../js/http/error-classes.ts';
+import { parseRetryAfter } from '../../../../js/http/retry-after.ts';
 
-/** @import { ErrorCode } from '../../../../js/public-types.js' */
+/** @import { ErrorCode } from '../../../../js/public-types.ts' */
 
 const FIXTURE_URL = new URL('../../../fixtures/retry-policy.json', import.meta.url);
 const { classification, retryAfter } = JSON.parse(readFileSync(FIXTURE_URL, 'utf8'));

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { missingInFeedOrder } from '../../../../js/protocol/diff-result.js';
-import { RevisionSet } from '../../../../js/protocol/revision-set.js';
+import { missingInFeedOrder } from '../../../../js/protocol/diff-result.ts';
+import { RevisionSet } from '../../../../js/protocol/revision-set.ts';
 
 const winner = { id: 'note', rev: '2-b' };
 const loser = { id: 'note', rev: '2-a' };

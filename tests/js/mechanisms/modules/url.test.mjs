@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalUrl, redactedUrl } from '../../../../js/util/url.js';
+import { canonicalUrl, redactedUrl } from '../../../../js/util/url.ts';
 import { escapePassword } from '../../../../tools/shared/url.js';
 
 /** Characters that have a special meaning in a URL, or that must be encoded there. */

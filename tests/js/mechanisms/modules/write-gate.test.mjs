@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { WriteGate } from '../../../../js/databases/local/write-gate.js';
+import { WriteGate } from '../../../../js/databases/local/write-gate.ts';
 import '../../../support/virtual-time.mjs';
 
 const { signal } = new AbortController();
