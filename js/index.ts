@@ -184,6 +184,9 @@ export async function pendingUploads(
  * they do for compressed text. It never creates the remote database, and works without installing
  * the plugin.
  *
+ * It also compares two servers, such as after a migration. The first then takes the place of the
+ * local database. Their attachments are not compared, and `repair` is refused.
+ *
  * With `repair`, it resends denied documents, recovers those that PouchDB's built-in replicator has
  * skipped, and checks that a cluster has a write quorum.
  *
@@ -191,7 +194,7 @@ export async function pendingUploads(
  * the wrappers and the `fetch` of the app's latest sync with that server, also after a restart. If
  * there has been none, pass a remote database, and both `push` and `pull`.
  *
- * @param db - A local database.
+ * @param db - A local database, or a remote one.
  * @param remote - The remote database, or its URL.
  * @param options - The filter of the sync, and the {@link VerifyOptions}.
  * @returns The documents that are missing on each side. With `repair`, those that are still

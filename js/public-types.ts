@@ -59,7 +59,8 @@ export interface Options {
    * at least 65536. It covers the batch that is being written, which takes up about half of it at
    * most, prefetched documents, requests in flight, and a changes feed that includes documents. A
    * larger document is fetched alone. A page of changes without documents may take another quarter
-   * of this size, or 4,000 rows if that is more. It counts JSON, and parsing takes more.
+   * of this size, or 4,000 rows if that is more. It counts JSON, and parsing takes more. Without the
+   * engine, the documents that PouchDB would write at once may exceed it.
    *
    * @defaultValue 16777216 (16 MiB)
    */
@@ -77,8 +78,7 @@ export interface Options {
   /**
    * Documents that are fetched before all others when a pull from a server has no checkpoint yet.
    * The `first` event is emitted when they can be read. The option is ignored, without an event, if
-   * the pull continues from a checkpoint or from `since`, and if the source is local. Without the
-   * engine, the event has no IDs.
+   * the pull continues from a checkpoint or from `since`, and if the source is local.
    */
   first?: First | undefined;
   /**
@@ -643,7 +643,7 @@ export interface VerifyProgress {
  * ```
  */
 export interface VerifyResult {
-  /** The IDs of the documents with a leaf that the local database lacks. */
+  /** The IDs of the documents with a leaf that the local database, or the first server, lacks. */
   missingOnLocal: string[];
   /**
    * The IDs of the documents with a leaf or an attachment that the server lacks. While a cluster has

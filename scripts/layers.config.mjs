@@ -8,7 +8,7 @@ const LAYERS = [
   ['index', 'api'],
   ['extensions'],
   ['replication'],
-  ['pipeline'],
+  ['transfer'],
   ['databases'],
   ['engine'],
   ['pouchdb-internals'],
@@ -57,7 +57,7 @@ export default {
     },
     {
       name: 'core-without-extensions',
-      comment: 'The core knows no feature. An extension reaches it through js/pipeline/hooks.ts.',
+      comment: 'The core knows no feature. An extension reaches it through js/transfer/events.ts.',
       severity: 'error',
       // The package also exports `pendingUploads()` and `verify()`, which no replication calls.
       from: {
@@ -78,7 +78,7 @@ export default {
       name: 'verify-only-uses-uploads',
       severity: 'error',
       from: { path: '^js/extensions/verify/' },
-      to: { path: '^js/extensions/', pathNot: '^js/extensions/(verify|pending|compression)/' },
+      to: { path: '^js/extensions/', pathNot: '^js/extensions/(verify|pending)/' },
     },
     {
       name: 'pending-only-for-status-and-verify',
@@ -106,14 +106,7 @@ export default {
       from: { path: '^js/databases/couch/' },
       to: { path: '^js/databases/pouch/' },
     },
-    {
-      name: 'only-the-database-interface',
-      comment:
-        'This code works with any database. What it needs belongs in the interfaces of js/databases/.',
-      severity: 'error',
-      from: { path: '^js/(pipeline/|databases/common/|databases/(?!open)[^/]+$)' },
-      to: { path: '^js/databases/(couch/|local/|plain/|pouch/|open\\.ts$)' },
-    },
+
     ...layerRules,
   ],
   options: {

@@ -1,6 +1,6 @@
 //! What the planner knows about a failed request.
 
-use std::time::Duration;
+use crate::time::Duration;
 
 /// A failed request, as the host has classified it. The host keeps the error itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub struct Failure {
     pub status: Option<u16>,
     /// The delay that the response's `Retry-After` header asks for.
     pub retry_after: Option<Duration>,
-    /// The host will start another attempt if the job fails.
+    /// The host will start another attempt if this one fails.
     pub has_next_attempt: bool,
     /// The delay before any further try. It is set if there would be a next attempt,
     /// and the app has been told of the failure.
@@ -21,6 +21,13 @@ pub struct Failure {
     /// The size of the start of an attachment that the host has kept, so that the next request only
     /// has to ask for the rest. It is 0 if this request has added nothing.
     pub kept_bytes: u64,
+}
+
+impl Failure {
+    /// Returns `true` if the server may be down: there was no valid response, or a 5xx status.
+    pub fn may_be_outage(&self) -> bool {
+        self.status.is_none_or(|status| status >= 500)
+    }
 }
 
 /// The result of a small request without items.
@@ -54,7 +61,7 @@ pub enum ErrorClass {
     GatewayError,
     /// The server has failed.
     ServerError,
-    /// The server or a proxy objects to the contents of this request.
+    /// The database or a proxy objects to the contents of this request.
     Rejected,
     /// The server lacks the resource, method or media type.
     Unsupported,
@@ -62,6 +69,8 @@ pub enum ErrorClass {
     ExpiredToken,
     /// A retry would fail in the same way.
     Permanent,
+    /// No other request may be tried in its place either, as after a wrong password.
+    Fatal,
 }
 
 impl ErrorClass {
@@ -74,6 +83,7 @@ impl ErrorClass {
                 | Self::Unsupported
                 | Self::ExpiredToken
                 | Self::Permanent
+                | Self::Fatal
         )
     }
 }

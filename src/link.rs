@@ -1,35 +1,51 @@
-//! What a planner has learned about the link to its remote database, and about the server. All
-//! jobs share it, and it outlives them.
+//! What is known about one database and the way to it. All attempts with that database share it,
+//! and it outlives them.
 
 mod bandwidth;
 mod congestion;
+mod download_size;
 mod latency;
+mod local_write_size;
 mod method_support;
-mod read_size;
+mod page_size;
 mod throttle;
 mod uplink;
 mod upload_limit;
 mod upload_size;
 
+use std::cell::RefCell;
+use std::rc::Rc;
+
 use self::bandwidth::BandwidthEstimator;
 use self::congestion::Congestion;
+use self::download_size::ReadHistory;
+pub(crate) use self::download_size::{Demand, DownloadSizer};
 use self::latency::LatencyEstimator;
+use self::local_write_size::LocalWriteSizer;
 use self::method_support::MethodSupport;
-use self::read_size::ReadSizer;
+use self::page_size::FeedHistory;
+pub(crate) use self::page_size::{FailedPage, PageSizer};
 use self::throttle::Throttle;
 pub(crate) use self::uplink::UploadSample;
 use self::upload_size::UploadSizer;
-use crate::config::Kind;
+use crate::request::Traffic;
 use crate::retry_policy::FAILURE_MEMORY;
-use crate::time::Timestamp;
+use crate::time::{Duration, Timestamp};
 
-/// The parts of the model. Each keeps its state private.
+/// A link that several attempts use. None of them keeps it borrowed.
+pub type SharedLink = Rc<RefCell<Link>>;
+
+/// The model of one database's link. It starts without any knowledge.
 #[derive(Debug, Default)]
-pub(crate) struct Link {
+pub struct Link {
+    /// The shortest round trip of any request so far, or zero. The host measures it.
+    pub round_trip: Duration,
     pub(crate) bandwidth: BandwidthEstimator,
     pub(crate) latency: LatencyEstimator,
-    pub(crate) read_size: ReadSizer,
+    pub(crate) reads: ReadHistory,
+    pub(crate) feed: FeedHistory,
     pub(crate) methods: MethodSupport,
+    pub(crate) local_write_size: LocalWriteSizer,
     // A byte of a diff costs the server much more time than one of a document.
     diff_size: UploadSizer,
     write_size: UploadSizer,
@@ -55,10 +71,8 @@ impl Link {
     }
 
     /// The failures during an outage say nothing about the requests that the server can handle.
-    pub(crate) fn on_success(&mut self, kind: &Kind, now: Timestamp) {
-        if let Some(throttle) = self.throttle_mut(kind) {
-            throttle.on_success();
-        }
+    pub(crate) fn on_success(&mut self, traffic: Traffic, now: Timestamp) {
+        self.throttle(traffic).on_success();
         if std::mem::take(&mut self.has_outage) {
             self.lift_limits();
         }
@@ -78,59 +92,41 @@ impl Link {
         self.latest_failure_at = None;
         self.download_throttle.stop_pacing();
         self.upload_throttle.stop_pacing();
-        self.read_size.lift_limit();
+        self.reads.lift_limit();
         for congestion in [&mut self.diffs, &mut self.downloads, &mut self.writes] {
             congestion.lift_limits();
         }
     }
 
-    pub(crate) fn congestion(&self, kind: &Kind) -> &Congestion {
-        match kind {
-            Kind::Diff | Kind::PostOnce | Kind::Single => &self.diffs,
-            Kind::Read(_) | Kind::Attachment(_) => &self.downloads,
-            Kind::Write(_) => &self.writes,
+    pub(crate) fn congestion(&self, traffic: Traffic) -> &Congestion {
+        match traffic {
+            Traffic::Diffs => &self.diffs,
+            Traffic::Downloads => &self.downloads,
+            Traffic::Writes => &self.writes,
         }
     }
 
-    pub(crate) fn congestion_mut(&mut self, kind: &Kind) -> &mut Congestion {
-        match kind {
-            Kind::Diff | Kind::PostOnce | Kind::Single => &mut self.diffs,
-            Kind::Read(_) | Kind::Attachment(_) => &mut self.downloads,
-            Kind::Write(_) => &mut self.writes,
+    pub(crate) fn congestion_mut(&mut self, traffic: Traffic) -> &mut Congestion {
+        match traffic {
+            Traffic::Diffs => &mut self.diffs,
+            Traffic::Downloads => &mut self.downloads,
+            Traffic::Writes => &mut self.writes,
         }
     }
 
-    /// Returns `None` for a request that only follows its own backoff.
-    pub(crate) fn throttle(&self, kind: &Kind) -> Option<&Throttle> {
-        match kind {
-            Kind::Read(_) | Kind::Attachment(_) => Some(&self.download_throttle),
-            Kind::Diff | Kind::Write(_) | Kind::PostOnce => Some(&self.upload_throttle),
-            Kind::Single => None,
+    pub(crate) fn throttle(&mut self, traffic: Traffic) -> &mut Throttle {
+        match traffic {
+            Traffic::Downloads => &mut self.download_throttle,
+            Traffic::Diffs | Traffic::Writes => &mut self.upload_throttle,
         }
     }
 
-    pub(crate) fn throttle_mut(&mut self, kind: &Kind) -> Option<&mut Throttle> {
-        match kind {
-            Kind::Read(_) | Kind::Attachment(_) => Some(&mut self.download_throttle),
-            Kind::Diff | Kind::Write(_) | Kind::PostOnce => Some(&mut self.upload_throttle),
-            Kind::Single => None,
-        }
-    }
-
-    /// Returns `None` unless the planner sizes the request bodies of this kind.
-    pub(crate) fn upload_size(&self, kind: &Kind) -> Option<&UploadSizer> {
-        match kind {
-            Kind::Diff => Some(&self.diff_size),
-            Kind::Write(_) => Some(&self.write_size),
-            Kind::Read(_) | Kind::Attachment(_) | Kind::PostOnce | Kind::Single => None,
-        }
-    }
-
-    pub(crate) fn upload_size_mut(&mut self, kind: &Kind) -> Option<&mut UploadSizer> {
-        match kind {
-            Kind::Diff => Some(&mut self.diff_size),
-            Kind::Write(_) => Some(&mut self.write_size),
-            Kind::Read(_) | Kind::Attachment(_) | Kind::PostOnce | Kind::Single => None,
+    /// Returns `None` unless the items travel in the bodies of requests.
+    pub(crate) fn upload_size(&mut self, traffic: Traffic) -> Option<&mut UploadSizer> {
+        match traffic {
+            Traffic::Diffs => Some(&mut self.diff_size),
+            Traffic::Writes => Some(&mut self.write_size),
+            Traffic::Downloads => None,
         }
     }
 }

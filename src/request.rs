@@ -3,7 +3,7 @@
 //!
 //! See <https://docs.couchdb.org/en/stable/replication/protocol.html>.
 
-use std::time::Duration;
+use crate::time::Duration;
 
 /// The query of PouchDB's replicator. A cluster waits for all replicas (`fabric_doc_open_revs`).
 const LATEST_QUERY: &str = "revs=true&latest=true";
@@ -11,14 +11,36 @@ const LATEST_QUERY: &str = "revs=true&latest=true";
 /// With `att_encoding_info`, a response shows which digests are those of compressed data.
 const INLINE_QUERY: &str = "attachments=true&att_encoding_info=true";
 
-/// Identifies an item by its zero-based position among all that were enqueued in its job.
+/// A document with all its leaves, so no request divides it.
 ///
-/// An item of a diff, a read or an upload is a document with all its leaves, so no request divides it.
-pub type ItemIndex = u32;
+/// In a diff or a download, it is the index of a [row](crate::messages::Listing). In a write, it is
+/// the index of a [staged document](crate::messages::Report::Staged).
+pub type Item = u32;
 
-/// Identifies a request among those of one job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub(crate) u32);
+/// Identifies a request among those of one attempt.
+pub type RequestId = u32;
+
+/// One of the two databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    target_arch = "wasm32",
+    derive(serde::Serialize),
+    serde(rename_all = "camelCase")
+)]
+pub enum Side {
+    /// The one whose feed is read.
+    Source,
+    /// The one that is written to.
+    Target,
+}
+
+/// The requests of one lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Traffic {
+    Diffs,
+    Downloads,
+    Writes,
+}
 
 /// An endpoint with its parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,8 +50,16 @@ pub struct RequestId(pub(crate) u32);
     serde(rename_all = "camelCase")
 )]
 pub enum Method {
-    /// `_revs_diff`.
+    /// No request. The target was new a moment ago, so it lacks all documents but those it had then.
+    AssumeAbsent,
+    /// No request, if the host finds that these are a few small edits made on this device.
+    AssumeEdits,
+    /// `_revs_diff`, or the same call of a local target.
     Diff,
+    /// `bulkGet` of a local source.
+    LocalRead,
+    /// `getAttachment` of a local source, for all attachments of documents that have been read.
+    LocalAttachments,
     /// `_bulk_get` with `r=1`, for exactly these revisions from the first replica that responds.
     ReadOneReplica,
     /// PouchDB's `_bulk_get`. With `latest=true`, a cluster waits for all replicas, and returns the
@@ -43,18 +73,15 @@ pub enum Method {
     InlineAttachments,
     /// PouchDB's GET for one attachment.
     Attachment,
-    /// PouchDB's `_bulk_docs`.
+    /// PouchDB's `_bulk_docs`, or the same call of a local target.
     Write,
-    /// A request that the host has composed.
-    PostOnce,
-    /// The same, if it may be repeated.
-    Single,
 }
 
 impl Method {
     /// Returns the method to use if this one fails or is unsupported.
     pub(crate) fn fallback(self) -> Option<Self> {
         match self {
+            Self::AssumeAbsent | Self::AssumeEdits => Some(Self::Diff),
             Self::ReadOneReplica => Some(Self::ReadLatest),
             Self::ReadLatest => Some(Self::ReadSingle),
             Self::MultipartAttachments => Some(Self::InlineAttachments),
@@ -63,13 +90,13 @@ impl Method {
             | Self::ReadSingle
             | Self::Attachment
             | Self::Write
-            | Self::PostOnce
-            | Self::Single => None,
+            | Self::LocalRead
+            | Self::LocalAttachments => None,
         }
     }
 
-    /// Returns `true` for a request that PouchDB's built-in replicator never sends. It is always a
-    /// download: a write that a gateway has misread could not be undone by a fallback.
+    /// Returns `true` for a request that PouchDB's built-in replicator never sends. It is never a
+    /// write: one that a gateway has misread could not be undone by a fallback.
     pub(crate) fn is_optimization(self) -> bool {
         self != Self::ReadLatest && self.fallback().is_some()
     }
@@ -78,7 +105,7 @@ impl Method {
     pub(crate) fn is_read(self) -> bool {
         matches!(
             self,
-            Self::ReadOneReplica | Self::ReadLatest | Self::ReadSingle
+            Self::ReadOneReplica | Self::ReadLatest | Self::ReadSingle | Self::LocalRead
         )
     }
 
@@ -92,9 +119,9 @@ impl Method {
         matches!(self, Self::ReadSingle | Self::Attachment)
     }
 
-    /// Returns `true` if the items travel in the response.
-    pub(crate) fn is_download(self) -> bool {
-        self.is_read() || self.is_bulk_attachments() || self.is_get()
+    /// Returns `true` for what replaces a diff. The target ignores a revision that it has after all.
+    pub(crate) fn is_assumption(self) -> bool {
+        matches!(self, Self::AssumeAbsent | Self::AssumeEdits)
     }
 }
 
@@ -105,8 +132,8 @@ pub struct Request {
     pub id: RequestId,
     /// The endpoint and its parameters.
     pub method: Method,
-    /// At least one item, in ascending order.
-    pub items: Vec<ItemIndex>,
+    /// At least one item, in the order in which to write them.
+    pub items: Vec<Item>,
     /// For [`Method::Attachment`] of a revision: a position in its latest [`Stubs::sizes`].
     pub attachment: Option<u32>,
     /// Whether a `_bulk_get` has `r=1`.
@@ -129,12 +156,7 @@ impl Request {
             Method::ReadLatest => LATEST_QUERY,
             Method::MultipartAttachments => "revs=true&attachments=true",
             Method::InlineAttachments => INLINE_QUERY,
-            Method::Diff
-            | Method::ReadSingle
-            | Method::Attachment
-            | Method::Write
-            | Method::PostOnce
-            | Method::Single => return None,
+            _ => return None,
         };
         let quorum = if self.single_replica { "&r=1" } else { "" };
         Some(String::from("_bulk_get?") + query + quorum)
@@ -142,7 +164,7 @@ impl Request {
 }
 
 /// The purpose of a read that the host needs, because of what it has found in documents. It sends
-/// the read as a [`Method::PostOnce`], or as a step of a [`Method::Attachment`].
+/// the read once, as a part of another request or step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookup {
     /// No documents. A browser caches a CORS preflight by its URL, so this has the query of the
@@ -175,11 +197,13 @@ impl Lookup {
 pub enum Outcome {
     /// The item needs no further request.
     Done,
+    /// The target lacks a revision of the document.
+    Lacking,
     /// The document has arrived, but lacks the data of these attachments.
     Stubs(Stubs),
     /// The source, or the replica that responded, does not have the revision.
     Missing,
-    /// The response says nothing about the revision.
+    /// The response says nothing about the revision, or an assumption does not hold for it.
     Omitted,
     /// The item's row holds an error.
     Error,
@@ -196,4 +220,52 @@ pub struct Stubs {
     pub doc_bytes: u64,
     /// Whether they may be requested with `_bulk_get`, which returns all attachments of a document.
     pub allows_bulk: bool,
+    /// Whether those that the target lacks make the document a file for the app, and not a note.
+    pub is_large: bool,
+}
+
+/// A request for the feed that the host must send. It continues after the rows listed so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PageRequest {
+    /// What the request is for.
+    pub kind: PageKind,
+    /// The most rows.
+    pub limit: usize,
+    /// Asks CouchDB to compute a sequence for only one row in this many.
+    pub seq_interval: Option<usize>,
+    /// The size at which the host cuts off the response. That does not count as a failure.
+    pub max_bytes: Option<u64>,
+    /// How long the request may go without receiving data.
+    pub timeout: Duration,
+    /// Replaces the heartbeats of a long poll with this time, after which the server has to end it.
+    pub server_timeout: Option<Duration>,
+    /// Changes that have been listed are not yet covered by a checkpoint.
+    pub has_uncovered_changes: bool,
+}
+
+/// What a request for the feed is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(
+    target_arch = "wasm32",
+    derive(serde::Serialize),
+    serde(rename_all = "camelCase")
+)]
+pub enum PageKind {
+    /// A page of the backlog.
+    Page,
+    /// The same with only the parameters that PouchDB sends.
+    BuiltinPage,
+    /// As much of CouchDB's backlog as the memory limit allows.
+    LargePage,
+    /// The same from sequence 0. The host leaves out the rows of the first page.
+    ///
+    /// A sequence names the replicas that have issued it, and CouchDB continues the feed from those.
+    /// If a load balancer sends the request to another node, the rows are streamed between the
+    /// nodes, with a round trip for every few of them (`[rexi] stream_limit`). Only a feed from
+    /// sequence 0 is read from the nearest replicas.
+    RepeatedStart,
+    /// Waits for further changes.
+    LongPoll,
+    /// Asks for the changes that exist now, in place of a long poll that has failed.
+    Poll,
 }

@@ -8,17 +8,16 @@
 //! 3. A revision that `_bulk_get` does not deliver gets a GET.
 //!
 //! No item is blamed if a probe fails in the same way. Only a small document that the server keeps
-//! refusing is blamed without one. A [single request](Method::Single) is only repeated.
+//! refusing is blamed without one. A request that cannot be split is only
+//! [repeated](repeat_delay).
 //!
 //! Once the failure is lasting ([`Failure::backoff`]), each step is tried once, a split or a retry
-//! waits for that delay, and an outage or throttling ends the job.
+//! waits for that delay, and an outage or throttling ends the lane.
 
-use std::time::Duration;
-
-use crate::config::BUILTIN_BATCH_SIZE;
 use crate::error::{ErrorClass, Failure, Health};
 use crate::request::Method;
-use crate::time::scale;
+use crate::settings::BUILTIN_BATCH_SIZE;
+use crate::time::Duration;
 
 const UNAUTHORIZED: u16 = 401;
 const TOO_MANY_REQUESTS: u16 = 429;
@@ -43,7 +42,7 @@ const MAX_TRIES_WITH_APP_ERROR: u32 = 4;
 /// The delay after the first failure. Short, because most failures affect a single request.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// If the server asks for a longer delay, the job fails, so that the app is informed.
+/// If the server asks for a longer delay, the lane fails, so that the app is informed.
 pub(crate) const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Failures stop limiting requests once there has been none for this long.
@@ -58,7 +57,7 @@ pub(crate) enum Decision {
     /// Use [`Method::fallback`].
     FallBack,
     FailItem,
-    FailJob,
+    FailLane,
 }
 
 /// A failed request, and what has preceded it.
@@ -84,12 +83,12 @@ pub(crate) struct FailedTry {
 impl FailedTry {
     pub(crate) fn decide(&self) -> Decision {
         if self.failure.retry_after > Some(MAX_RETRY_DELAY) {
-            return Decision::FailJob;
+            return Decision::FailLane;
         }
         match self.failure.class {
             // PouchDB's next request would have the new token, but this one was sent in parallel.
             ErrorClass::ExpiredToken if self.failures == 1 => Decision::Retry,
-            _ if self.method == Method::Single => self.after_single_request(),
+            ErrorClass::Fatal => Decision::FailLane,
             // GETs are as fast as PouchDB, so this method is not worth a retry.
             class if class.is_transient() && self.method == Method::InlineAttachments => {
                 Decision::FallBack
@@ -108,7 +107,7 @@ impl FailedTry {
         }
     }
 
-    /// Returns `true` if the job should wait for [`retry_delay`] before its next request.
+    /// Returns `true` if the lane should wait for [`retry_delay`] before its next request.
     pub(crate) fn needs_backoff(&self, decision: Decision) -> bool {
         // A network error may be a 429 without CORS headers, which no split would help.
         let may_be_throttled = matches!(
@@ -116,20 +115,6 @@ impl FailedTry {
             ErrorClass::Network | ErrorClass::Throttled
         );
         decision == Decision::Retry || may_be_throttled
-    }
-
-    fn after_single_request(&self) -> Decision {
-        let max_tries = match self.failure.class {
-            ErrorClass::Throttled => MAX_TRIES,
-            ErrorClass::Timeout => MAX_TIMED_OUT_TRIES,
-            class if class.is_transient() => MAX_ITEM_TRIES,
-            _ => 1,
-        };
-        if self.failures < max_tries && !self.is_lasting() {
-            Decision::Retry
-        } else {
-            Decision::FailJob
-        }
     }
 
     fn after_throttling(&self) -> Decision {
@@ -152,7 +137,7 @@ impl FailedTry {
             None if may_lack_method => Decision::Probe,
             Some(Health::Responding) if can_fall_back => Decision::FallBack,
             Some(Health::Responding) if can_split => Decision::Split,
-            _ if is_last => Decision::FailJob,
+            _ if is_last => Decision::FailLane,
             _ => Decision::Retry,
         }
     }
@@ -166,7 +151,7 @@ impl FailedTry {
         } else if self.method.is_get() && self.failure.status != Some(UNAUTHORIZED) {
             Decision::FailItem
         } else {
-            return Decision::FailJob;
+            return Decision::FailLane;
         };
         self.unless_refusing(next_step)
     }
@@ -189,7 +174,7 @@ impl FailedTry {
     fn after_transient_error(&self) -> Decision {
         let is_timeout = self.failure.class == ErrorClass::Timeout;
         if self.is_silent {
-            return Decision::FailJob;
+            return Decision::FailLane;
         }
         // The first network error usually means a closed connection. A download is cheap to repeat.
         let is_worth_repeating = self.failure.class == ErrorClass::Network
@@ -212,7 +197,7 @@ impl FailedTry {
             None => Decision::Probe,
             Some(Health::Responding) if repeats => Decision::Retry,
             Some(Health::Responding) => self.isolate_transient_error(),
-            Some(_) if is_last || self.failures >= max_tries => Decision::FailJob,
+            Some(_) if is_last || self.failures >= max_tries => Decision::FailLane,
             Some(_) => Decision::Retry,
         }
     }
@@ -226,7 +211,7 @@ impl FailedTry {
         if self.method.is_optimization() || would_builtin_fall_back {
             Decision::FallBack
         } else if self.is_lasting() && self.is_broken_diff() {
-            Decision::FailJob
+            Decision::FailLane
         } else if self.item_count > 1 {
             Decision::Split
         } else if self.has_item_tries_left() {
@@ -288,10 +273,44 @@ impl FailedTry {
     fn unless_refusing(&self, decision: Decision) -> Decision {
         match self.health {
             None => Decision::Probe,
-            Some(Health::Refusing) => Decision::FailJob,
+            Some(Health::Refusing) => Decision::FailLane,
             Some(_) => decision,
         }
     }
+}
+
+/// Returns the delay before a request that cannot be split is repeated, or `None` to give up.
+///
+/// `failures` includes this one, `elapsed` is how long the try has taken, and `jitter` is a random
+/// number from 0 to 1.
+pub fn repeat_delay(
+    failure: Failure,
+    failures: u32,
+    elapsed: Duration,
+    jitter: f64,
+) -> Option<Duration> {
+    let max_tries = match failure.class {
+        ErrorClass::ExpiredToken => 2,
+        _ if failure.backoff.is_some() => 1,
+        ErrorClass::Throttled => MAX_TRIES,
+        ErrorClass::Timeout => MAX_TIMED_OUT_TRIES,
+        class if class.is_transient() => MAX_ITEM_TRIES,
+        _ => 1,
+    };
+    if failures >= max_tries || failure.retry_after > Some(MAX_RETRY_DELAY) {
+        return None;
+    }
+    let mut delay = retry_delay(failures, jitter);
+    // A connection that has lasted for the whole delay is worth another try at once.
+    if failure.class == ErrorClass::Network {
+        delay = delay.saturating_sub(elapsed);
+    }
+    Some(
+        failure
+            .backoff
+            .unwrap_or(delay)
+            .max(failure.retry_after.unwrap_or_default()),
+    )
 }
 
 /// Returns the exponential backoff after `failures` consecutive failures.
@@ -300,7 +319,7 @@ impl FailedTry {
 pub(crate) fn retry_delay(failures: u32, jitter: f64) -> Duration {
     let doublings = failures.saturating_sub(1);
     let factor = f64::from(2_u32.saturating_pow(doublings)) * (1.0 + jitter / 2.0);
-    scale(INITIAL_RETRY_DELAY, factor).min(MAX_RETRY_DELAY)
+    INITIAL_RETRY_DELAY.mul_f64(factor).min(MAX_RETRY_DELAY)
 }
 
 /// The reason why a server asks for fewer requests.

@@ -1,14 +1,88 @@
-//! Points in time, and rates.
+//! Points in time, durations and rates.
 //!
 //! [`std::time::Instant`] is unavailable on `wasm32-unknown-unknown`, and tests
-//! need a clock that they control, so the caller passes a [`Timestamp`] to the planner instead.
+//! need a clock that they control, so the caller passes a [`Timestamp`] to an attempt instead.
 
-use std::ops::{Add, AddAssign};
-use std::time::Duration;
+use std::ops::{Add, AddAssign, Div, Mul};
+
+/// A span of time, with the methods of [`std::time::Duration`]. That type computes with seconds and
+/// nanoseconds, which makes the engine much larger. This one saturates instead of overflowing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Duration {
+    micros: u64,
+}
+
+#[expect(missing_docs, reason = "the standard library documents them")]
+impl Duration {
+    pub const ZERO: Self = Self::from_micros(0);
+
+    pub const fn from_micros(micros: u64) -> Self {
+        Self { micros }
+    }
+
+    pub const fn from_millis(millis: u64) -> Self {
+        Self::from_micros(millis * 1_000)
+    }
+
+    pub const fn from_secs(secs: u64) -> Self {
+        Self::from_millis(secs * 1_000)
+    }
+
+    pub const fn as_millis(self) -> u64 {
+        self.micros / 1_000
+    }
+
+    pub fn as_secs_f64(self) -> f64 {
+        self.micros as f64 / 1e6
+    }
+
+    pub fn mul_f64(self, factor: f64) -> Self {
+        Self::from_micros((self.micros as f64 * factor).round_ties_even() as u64)
+    }
+
+    pub fn div_duration_f64(self, other: Self) -> f64 {
+        self.micros as f64 / other.micros as f64
+    }
+
+    pub const fn saturating_sub(self, other: Self) -> Self {
+        Self::from_micros(self.micros.saturating_sub(other.micros))
+    }
+}
+
+impl Add for Duration {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self::from_micros(self.micros.saturating_add(other.micros))
+    }
+}
+
+impl AddAssign for Duration {
+    fn add_assign(&mut self, other: Self) {
+        *self = *self + other;
+    }
+}
+
+impl Mul<u32> for Duration {
+    type Output = Self;
+
+    fn mul(self, factor: u32) -> Self {
+        self.mul_f64(factor.into())
+    }
+}
+
+impl Div<u32> for Duration {
+    type Output = Self;
+
+    fn div(self, divisor: u32) -> Self {
+        Self::from_micros(self.micros / u64::from(divisor))
+    }
+}
 
 /// A point on a monotonic clock, with millisecond resolution.
 ///
-/// The clock's origin is arbitrary, but must be the same for all timestamps passed to one planner.
+/// The clock's origin is arbitrary, but must be the same for all timestamps passed to the attempts
+/// of one link.
 /// The WebAssembly build uses `performance.now()`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timestamp(u64);
@@ -33,10 +107,9 @@ impl Timestamp {
 impl Add<Duration> for Timestamp {
     type Output = Self;
 
-    /// Adds the whole milliseconds of `duration`, saturating on overflow.
+    /// Adds the whole milliseconds of `duration`.
     fn add(self, duration: Duration) -> Self {
-        let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        Self(self.0.saturating_add(millis))
+        Self(self.0 + duration.as_millis())
     }
 }
 
@@ -44,13 +117,6 @@ impl AddAssign<Duration> for Timestamp {
     fn add_assign(&mut self, duration: Duration) {
         *self = *self + duration;
     }
-}
-
-/// Returns `duration` times `factor`. Unlike [`Duration::mul_f64`], it saturates instead of
-/// panicking, because factors come from measurements.
-pub(crate) fn scale(duration: Duration, factor: f64) -> Duration {
-    let nanos = duration.as_secs_f64() * factor * 1e9;
-    Duration::from_nanos(nanos.round_ties_even() as u64)
 }
 
 /// The speed of a transfer.
@@ -82,6 +148,6 @@ impl Rate {
 
     /// Returns how long `bytes` take to pass.
     pub(crate) fn duration_of(self, bytes: u64) -> Duration {
-        scale(Duration::from_secs(1), bytes as f64 / self.bytes_per_sec)
+        Duration::from_secs(1).mul_f64(bytes as f64 / self.bytes_per_sec)
     }
 }

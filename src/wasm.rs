@@ -1,23 +1,24 @@
-//! The WebAssembly interface. It exports one class, [`Engine`].
-//!
-//! `wasm/host.rs` declares what it needs from JavaScript.
+//! The WebAssembly interface. It only converts: `js/transfer/driver.ts` runs the event loop.
+
+#![expect(unreachable_pub, reason = "wasm-bindgen only exports public functions")]
 
 mod convert;
-mod driver;
 mod host;
 mod http;
 mod interface;
 mod multipart_reader;
-mod runtime;
 
 use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::future_to_promise;
 
-use self::driver::Driver;
-use self::host::{Clock, JobHost, JobSettings, MultipartHost};
-use crate::planner::{Event, JobId, Planner};
-use crate::request::{Outcome, RequestId};
+use self::convert::to_duration;
+use self::host::{AttemptSettings, HostFailure, MultipartHost, SourceTraits};
+use crate::attempt;
+use crate::link::SharedLink;
+use crate::messages::{Event, Listing, PageEnd, Report, Response, RowFlags, StagedDocument};
+use crate::retry_policy::repeat_delay;
+use crate::time::Timestamp;
 
 #[wasm_bindgen(typescript_custom_section)]
 const TYPESCRIPT_DECLARATIONS: &str = include_str!("wasm/types.d.ts");
@@ -34,114 +35,239 @@ impl rlsf::GlobalTlsfOptions for SmallAllocator {
 #[global_allocator]
 static ALLOCATOR: rlsf::GlobalTlsf<SmallAllocator> = rlsf::GlobalTlsf::new();
 
-/// Plans and sends the requests to one remote database. `Event` in src/planner/messages.rs
-/// documents what its methods report.
 #[wasm_bindgen]
-pub struct Engine {
-    driver: Driver,
+extern "C" {
+    #[wasm_bindgen(js_namespace = performance, js_name = now)]
+    fn performance_now() -> f64;
 }
 
+fn now() -> Timestamp {
+    Timestamp::from_millis(performance_now() as u64)
+}
+
+/// What the engine has learned about one database.
 #[wasm_bindgen]
-impl Engine {
-    /// Creates an engine. `seed` randomizes the delays of retries.
+#[derive(Default)]
+pub struct Link(SharedLink);
+
+#[wasm_bindgen]
+impl Link {
+    /// Creates a link of which nothing is known.
     #[wasm_bindgen(constructor)]
-    pub fn new(#[wasm_bindgen(unchecked_param_type = "Clock")] clock: Clock, seed: u32) -> Engine {
-        let driver = Driver::new(Planner::new(seed.into()), clock);
-        Engine { driver }
+    pub fn new() -> Link {
+        Link::default()
     }
 
-    /// Starts a job, and returns its ID. The garbage collector cannot see through WebAssembly, so
-    /// `host` stays alive until the job is closed. Throws if the kind is unknown.
-    pub fn open(
-        &self,
-        #[wasm_bindgen(unchecked_param_type = "JobSettings & JobKind")] settings: &JobSettings,
-        #[wasm_bindgen(unchecked_param_type = "JobHost")] host: JobHost,
-    ) -> Result<u32, JsError> {
-        let config = convert::config_from_js(settings)?;
-        Ok(self.driver.open(config, host).0)
+    /// Records the shortest round trip so far.
+    #[wasm_bindgen(js_name = setRoundTrip)]
+    pub fn set_round_trip(&self, millis: f64) {
+        self.0.borrow_mut().round_trip = to_duration(millis);
+    }
+}
+
+/// One attempt. Its methods are the events of src/messages.rs, which documents them. Call `free`
+/// at the end.
+#[wasm_bindgen]
+pub struct Attempt(attempt::Attempt);
+
+#[wasm_bindgen]
+impl Attempt {
+    /// `seed` randomizes the delays of retries.
+    #[wasm_bindgen(constructor)]
+    pub fn new(
+        #[wasm_bindgen(unchecked_param_type = "AttemptSettings")] settings: &AttemptSettings,
+        source: &Link,
+        target: &Link,
+        seed: u32,
+    ) -> Attempt {
+        let settings = convert::settings_from_js(settings);
+        let (source, target) = (source.0.clone(), target.0.clone());
+        Attempt(attempt::Attempt::new(settings, source, target, seed.into()))
     }
 
-    /// Ends a job. The host must abort its requests in flight.
-    pub fn close(&self, job: u32) {
-        self.driver.close(JobId(job));
+    #[wasm_bindgen(unchecked_return_type = "Instruction | undefined")]
+    pub fn poll(&mut self) -> JsValue {
+        convert::to_js(&self.0.poll(now()))
     }
 
-    /// Appends items with these sizes in bytes to a job, and starts to request them.
-    pub fn enqueue(
-        &self,
-        job: u32,
-        #[wasm_bindgen(unchecked_param_type = "number[]")] sizes: &Array,
-    ) {
-        let sizes = sizes.iter().map(convert::size_from_js).collect();
-        self.driver.handle(JobId(job), Event::Enqueued(sizes));
+    /// Returns when to poll again, as a value of `performance.now()`, or `Infinity`.
+    pub fn deadline(&self) -> f64 {
+        self.0
+            .poll_timeout()
+            .map_or(f64::INFINITY, |time| time.as_millis() as f64)
     }
 
-    /// Releases the previous delivery. The host's `deliver` or `fail` will be called once.
-    #[wasm_bindgen(js_name = awaitDelivery)]
-    pub fn await_delivery(&self, job: u32, max_items: u32, waits_for_all: bool) {
-        self.driver.handle(
-            JobId(job),
-            Event::Awaited {
-                max_items,
-                waits_for_all,
-            },
-        );
+    pub fn confirmed(&mut self) {
+        self.handle(Event::Confirmed);
     }
 
-    /// Reports that a part of a download has arrived.
-    #[wasm_bindgen(js_name = reportProgress)]
-    pub fn report_progress(&self, job: u32, request: u32, bytes: u32) {
-        let event = Event::Progress {
-            request: RequestId(request),
-            bytes: bytes.into(),
-        };
-        self.driver.handle(JobId(job), event);
+    pub fn outage(&mut self) {
+        self.handle(Event::Outage);
     }
 
-    /// Reports the outcomes of some items of a request: the indexes of those that are `done`, and
-    /// the results of the `others`. Throws if an outcome is unknown, and then reports none.
-    #[wasm_bindgen(js_name = reportResults)]
-    pub fn report_results(
-        &self,
-        job: u32,
-        request: u32,
-        done: &[u32],
-        #[wasm_bindgen(unchecked_param_type = "ItemResult[]")] others: &Array,
+    pub fn woken(&mut self) {
+        self.handle(Event::Woken);
+    }
+
+    /// `rows` has two numbers for each row: its flags and its size.
+    pub fn listed(
+        &mut self,
+        rows: &[u32],
+        scanned_count: usize,
         bytes: u32,
-    ) -> Result<(), JsError> {
-        let mut outcomes: Vec<_> = done.iter().map(|&index| (index, Outcome::Done)).collect();
-        for result in others.iter() {
-            outcomes.push(convert::result_from_js(result)?);
-        }
-        let event = Event::Results {
-            request: RequestId(request),
-            outcomes,
+        pending: Option<usize>,
+        has_index: bool,
+    ) {
+        let rows = rows.as_chunks().0.iter();
+        self.handle(Event::Listed(Listing {
+            rows: rows
+                .map(|&[flags, size]| (RowFlags(flags as u8), size))
+                .collect(),
+            scanned_count,
             bytes: bytes.into(),
-        };
-        self.driver.handle(JobId(job), event);
-        Ok(())
+            pending,
+            has_index,
+        }));
     }
 
-    /// Returns the query for a lookup, without the `?`. Throws if the lookup is unknown.
-    #[wasm_bindgen(js_name = queryOf, unchecked_return_type = "string")]
-    pub fn query_of(
-        &self,
-        #[wasm_bindgen(unchecked_param_type = "Lookup")] lookup: &str,
-    ) -> Result<JsValue, JsError> {
-        Ok(convert::lookup_from_js(lookup)?.query().into())
+    #[wasm_bindgen(js_name = pageEnded)]
+    pub fn page_ended(
+        &mut self,
+        row_count: usize,
+        is_last: bool,
+        was_streamed: bool,
+        #[wasm_bindgen(unchecked_param_type = "SourceTraits | undefined")] traits: &SourceTraits,
+    ) {
+        let traits = convert::traits_from_js(traits);
+        self.handle(Event::PageEnded(Ok(PageEnd {
+            row_count,
+            is_last,
+            was_streamed,
+            traits,
+        })));
     }
 
-    /// Parses a `multipart/mixed` response of `_bulk_get`. Rejects with what `host` has thrown, or
-    /// with a string if the response is malformed.
-    #[wasm_bindgen(js_name = readMultipart, unchecked_return_type = "Promise<void>")]
-    pub fn read_multipart(
-        &self,
-        #[wasm_bindgen(unchecked_param_type = "MultipartHost")] host: MultipartHost,
-        content_type: String,
-    ) -> Promise {
-        future_to_promise(async move {
-            multipart_reader::read_multipart(host, &content_type).await?;
-            Ok(JsValue::UNDEFINED)
-        })
+    #[wasm_bindgen(js_name = pageFailed)]
+    pub fn page_failed(
+        &mut self,
+        #[wasm_bindgen(unchecked_param_type = "HostFailure")] failure: &HostFailure,
+    ) {
+        self.handle(Event::PageEnded(Err(convert::failure_from_js(failure))));
     }
+
+    pub fn described(
+        &mut self,
+        #[wasm_bindgen(unchecked_param_type = "SourceTraits")] traits: &SourceTraits,
+    ) {
+        self.handle(Event::Described(convert::traits_from_js(traits)));
+    }
+
+    pub fn progress(&mut self, request: u32, bytes: u32) {
+        let bytes = bytes.into();
+        self.handle(Event::Response(request, Response::Progress { bytes }));
+    }
+
+    /// `outcomes` has an entry for each item of the request, which is `undefined` without an outcome.
+    pub fn results(
+        &mut self,
+        request: u32,
+        #[wasm_bindgen(unchecked_param_type = "(Outcome | undefined)[]")] outcomes: &Array,
+        bytes: u32,
+    ) {
+        let (outcomes, bytes) = (convert::outcomes_from_js(outcomes), bytes.into());
+        self.handle(Event::Response(
+            request,
+            Response::Results { outcomes, bytes },
+        ));
+    }
+
+    pub fn ended(
+        &mut self,
+        request: u32,
+        #[wasm_bindgen(unchecked_param_type = "HostFailure | undefined")] failure: &HostFailure,
+    ) {
+        let has_failed = !failure.is_undefined();
+        let failure = has_failed.then(|| convert::failure_from_js(failure));
+        self.handle(Event::Response(request, Response::Ended { failure }));
+    }
+
+    pub fn probed(
+        &mut self,
+        #[wasm_bindgen(unchecked_param_type = "Side")] side: &JsValue,
+        #[wasm_bindgen(unchecked_param_type = "'responding' | 'refusing' | 'down'")]
+        health: &JsValue,
+    ) {
+        self.handle(Event::Probed(
+            convert::side_from_js(side),
+            convert::health_from_js(health),
+        ));
+    }
+
+    /// Reports any news of a step but staged documents.
+    pub fn report(
+        &mut self,
+        #[wasm_bindgen(unchecked_param_type = "PassId")] pass: &JsValue,
+        #[wasm_bindgen(unchecked_param_type = "Report")] report: &JsValue,
+        positions: Vec<usize>,
+    ) {
+        let report = convert::report_from_js(report, positions);
+        self.handle(Event::Report(convert::pass_from_js(pass), report));
+    }
+
+    /// `documents` has four numbers for each: its position or -1, its size, and two booleans.
+    pub fn staged(
+        &mut self,
+        #[wasm_bindgen(unchecked_param_type = "PassId")] pass: &JsValue,
+        documents: &[u32],
+    ) {
+        let to_document =
+            |&[position, bytes, has_files, starts_request]: &[u32; 4]| StagedDocument {
+                position: (position != u32::MAX).then_some(position as usize),
+                bytes: bytes.into(),
+                has_files: has_files != 0,
+                starts_request: starts_request != 0,
+            };
+        let documents = documents.as_chunks().0.iter().map(to_document).collect();
+        self.handle(Event::Report(
+            convert::pass_from_js(pass),
+            Report::Staged(documents),
+        ));
+    }
+
+    fn handle(&mut self, event: Event) {
+        self.0.handle(event, now());
+    }
+}
+
+/// Returns the delay in milliseconds before a request outside of an attempt is repeated, if it is.
+/// `repeat_delay` in src/retry_policy.rs documents the arguments.
+#[wasm_bindgen(js_name = repeatDelay)]
+pub fn repeat_delay_ms(
+    #[wasm_bindgen(unchecked_param_type = "HostFailure")] failure: &HostFailure,
+    failures: u32,
+    elapsed_ms: f64,
+    jitter: f64,
+) -> Option<u32> {
+    let failure = convert::failure_from_js(failure);
+    let delay = repeat_delay(failure, failures, to_duration(elapsed_ms), jitter);
+    delay.map(|delay| delay.as_millis() as u32)
+}
+
+/// Returns the query for a lookup, without the `?`.
+#[wasm_bindgen(js_name = queryOf, unchecked_return_type = "string")]
+pub fn query_of(#[wasm_bindgen(unchecked_param_type = "Lookup")] lookup: &JsValue) -> JsValue {
+    convert::lookup_from_js(lookup).query().into()
+}
+
+/// Parses a `multipart/mixed` response of `_bulk_get`. Rejects with what `host` has thrown, or with
+/// a string if the response is malformed.
+#[wasm_bindgen(js_name = readMultipart, unchecked_return_type = "Promise<void>")]
+pub fn read_multipart(
+    #[wasm_bindgen(unchecked_param_type = "MultipartHost")] host: MultipartHost,
+    content_type: String,
+) -> Promise {
+    future_to_promise(async move {
+        multipart_reader::read_multipart(host, &content_type).await?;
+        Ok(JsValue::UNDEFINED)
+    })
 }

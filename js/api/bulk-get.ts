@@ -5,11 +5,6 @@
 import { isWrongPassword } from '../core/errors.ts';
 import { Log } from '../core/log.ts';
 import { StatsCollector } from '../core/stats.ts';
-import {
-  groupConsecutive,
-  plannedBulkGet,
-  unsplitBulkGet,
-} from '../databases/couch/documents/planned-bulk-get.ts';
 import type { Server } from '../databases/couch/server/server.ts';
 import { openDatabase, serverOf } from '../databases/open.ts';
 import { isSupportedRuntime } from '../platform/environment.ts';
@@ -21,6 +16,7 @@ import {
 import { isWrapped } from '../pouchdb-internals/wrappers.ts';
 import type { BulkGetResponse } from '../protocol/types.ts';
 import { isArray, isString } from '../util/guards.ts';
+import { groupConsecutive, plannedBulkGet, unsplitBulkGet } from './planned-bulk-get.ts';
 
 export async function bulkGet(db: unknown, query: BulkGetQuery): Promise<BulkGetResponse> {
   if (!isPouchInstance(db)) throw new TypeError('bulkGet: the first argument must be a database');

@@ -1,7 +1,5 @@
-// The extensions that every replication gets. Their hooks run in this order.
+// The extensions that every replication gets. They get each event in this order.
 import { advice } from '../extensions/advice/index.ts';
-import { compression } from '../extensions/compression/index.ts';
-import { first } from '../extensions/first/index.ts';
 import { pending } from '../extensions/pending/index.ts';
 import { status } from '../extensions/status/index.ts';
 import { tabs } from '../extensions/tabs/index.ts';
@@ -9,12 +7,4 @@ import { verification } from '../extensions/verify/index.ts';
 import type { Extension } from '../replication/extension.ts';
 
 /** The status shows what `pending` has recorded, so it needs that one, and comes after it. */
-export const EXTENSIONS: Extension[] = [
-  pending,
-  tabs,
-  status,
-  first,
-  compression,
-  advice,
-  verification,
-];
+export const EXTENSIONS: Extension[] = [pending, tabs, status, advice, verification];

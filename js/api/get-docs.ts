@@ -2,24 +2,26 @@
 //
 // The engine downloads what it can. Every other document is read with `bulkGet`, as by `getDocs` in
 // pouchdb-replication, so that the same rows decide about `ok`.
-import pMap from 'p-map';
+
+import pLimit from 'p-limit';
 import { inspectError, revisionError } from '../core/errors.ts';
 import { Log } from '../core/log.ts';
 import { StatsCollector } from '../core/stats.ts';
-import type { DownloadContext } from '../databases/common/downloader.ts';
-import type { Database } from '../databases/database.ts';
+import type { CouchDatabase } from '../databases/couch/couch-database.ts';
 import { MAX_CONCURRENT_TREE_READS } from '../databases/local/current-leaves.ts';
 import { LocalDatabase } from '../databases/local/local-database.ts';
-import { isLocal, isPlainRemote, serverOf, withDatabase } from '../databases/open.ts';
+import { asPouchDatabase, openDatabase, type PouchDatabase, serverOf } from '../databases/open.ts';
 import { PlainDatabase } from '../databases/plain/plain-database.ts';
-import { PouchDownloader } from '../databases/pouch/pouch-downloader.ts';
-import type { Source } from '../databases/source.ts';
+import { addAttachments } from '../databases/pouch/pouch-documents.ts';
 import { isPouchInstance } from '../pouchdb-internals/members.ts';
 import { bulkGetWithHistories } from '../pouchdb-internals/wrappers.ts';
 import { docsOf } from '../protocol/bulk-get-results.ts';
 import { missingRevisionsOf } from '../protocol/revisions.ts';
 import type { BulkGetResult, Doc, RevisionRef, RevsDiff } from '../protocol/types.ts';
+import { fetchDocuments, standaloneContextOf } from '../transfer/transfer.ts';
+import type { TransferContext } from '../transfer/types.ts';
 import { cancelledError, createAbortController } from '../util/async.ts';
+import { getString } from '../util/guards.ts';
 
 interface GetDocsResult {
   ok: boolean;
@@ -30,7 +32,7 @@ interface CancellationState {
   cancelled?: boolean;
 }
 
-interface CallContext extends DownloadContext {
+interface CallContext extends TransferContext {
   state: CancellationState;
   /** Aborts when the call has ended. */
   signal: AbortSignal;
@@ -47,46 +49,49 @@ export async function getDocs(
   }
   const revisions = missingRevisionsOf(diffs);
   if (revisions.length === 0) return { ok: true, docs: [] };
-  const stats = new StatsCollector();
-  const log = new Log();
+
+  const settings = { stats: new StatsCollector(), log: new Log() };
   const target = targetDb._remote
-    ? new PlainDatabase(targetDb, log, 'nothing is written')
-    : new LocalDatabase(targetDb, log);
+    ? new PlainDatabase(targetDb, settings.log, 'nothing is written')
+    : new LocalDatabase(targetDb, settings.log);
+  const source = await openDatabase(sourceDb, settings);
+  const server = serverOf(source);
   const controller = createAbortController();
-  const context = { target, pluginOptions: {}, stats, log, state, signal: controller.signal };
+  const context = {
+    ...standaloneContextOf(source, target, settings),
+    state,
+    signal: controller.signal,
+  };
   try {
-    return await withDatabase(sourceDb, { stats, log }, (source) =>
-      isLocal(source) || isPlainRemote(source)
-        ? fetchPlain(source, revisions, context)
-        : fetchPlanned(source, revisions, context),
-    );
+    return await (server
+      ? fetchPlanned(server, revisions, context)
+      : fetchPlain(asPouchDatabase(source), revisions, context));
   } finally {
     controller.abort();
+    source.close?.();
   }
 }
 
 async function fetchPlanned(
-  source: Source,
+  source: CouchDatabase,
   revisions: RevisionRef[],
   context: CallContext,
 ): Promise<GetDocsResult> {
   const { state, signal, log } = context;
-  source.assertOpen?.();
-  const downloader = source.createDownloader(context, { signal, readsLatest: true });
-  const job = downloader.enqueue(revisions);
+  source.assertOpen();
   const docs: Doc[] = [];
-  let hasFailed = false;
-  // After a failure, the planner would find out about each further document by itself.
-  while (job.hasMore && !hasFailed) {
-    const result = await job.next(true);
+  const collect = (fetched: Doc[]) => {
     if (state.cancelled) throw cancelledError();
-    for (const doc of result.docs) docs.push(doc);
-    for (const entry of result.undelivered) {
-      if (entry.reason === 'failed' && !mayBeErrorRow(source, entry.error)) throw entry.error;
-      hasFailed ||= entry.reason !== 'omitted';
-    }
+    for (const doc of fetched) docs.push(doc);
+  };
+  try {
+    await fetchDocuments(context, revisions, collect, { readsLatest: true, signal });
+    return { ok: true, docs };
+  } catch (error) {
+    if (state.cancelled) throw cancelledError();
+    if (!source.whyUnusable && !mayBeErrorRow(source, error)) throw error;
   }
-  if (!hasFailed) return { ok: true, docs };
+  // After a failure, the engine would find out about each further document by itself.
   const deliveredIds = new Set(docs.map(({ _id }) => _id));
   const undelivered = revisions.filter(({ id }) => !deliveredIds.has(id));
   const plainSource = new PlainDatabase(source.pouch, log, 'revisions were not delivered');
@@ -95,23 +100,25 @@ async function fetchPlanned(
 }
 
 /** Without `_bulk_get`, PouchDB also turns the failed request for a document into a row. */
-function mayBeErrorRow(source: Database, error: Error): boolean {
+function mayBeErrorRow(source: CouchDatabase, error: unknown): boolean {
   const { code } = inspectError(error);
-  if (code === 'fast_sync_attachment') return false;
-  return code === 'fast_sync_row' || !serverOf(source)?.capabilities.hasServedBulkGet;
+  if (getString(error, 'id') === undefined || code === 'fast_sync_attachment') return false;
+  return code === 'fast_sync_row' || !source.capabilities.hasServedBulkGet;
 }
 
 async function fetchPlain(
-  source: LocalDatabase | PlainDatabase,
+  source: PouchDatabase,
   revisions: RevisionRef[],
   context: CallContext,
 ): Promise<GetDocsResult> {
-  const { state, signal } = context;
   const results = await readLatest(source, revisions);
-  if (state.cancelled) throw cancelledError();
+  if (context.state.cancelled) throw cancelledError();
   const rows = results.flatMap((result) => result.docs);
-  const downloader = new PouchDownloader({ ...context, source }, { signal });
-  const { docs, undelivered } = await downloader.addAttachments(docsOf(rows));
+  const { docs, undelivered } = await addAttachments(docsOf(rows), {
+    ...context,
+    source,
+    mayReuse: true,
+  });
   for (const entry of undelivered) if (entry.reason === 'failed') throw entry.error;
   const [compacted] = undelivered;
   if (compacted) throw revisionError(compacted.revision, { status: 404 }, 'fast_sync_attachment');
@@ -119,11 +126,11 @@ async function fetchPlain(
 }
 
 async function readLatest(
-  source: LocalDatabase | PlainDatabase,
+  source: PouchDatabase,
   revisions: RevisionRef[],
 ): Promise<BulkGetResult[]> {
   if (source.isRemote) return source.readRevisions(revisions);
-  const docs = source.revisionTrees ? await replaceStemmed(source, revisions) : revisions;
+  const docs = source.hasRevisionTrees ? await replaceStemmed(source, revisions) : revisions;
   // A local `bulkGet` without documents never settles.
   if (docs.length === 0) return [];
   const query = { docs, revs: true, latest: true };
@@ -139,6 +146,6 @@ async function replaceStemmed(
     const tree = await source.readRevisionTree(revision.id);
     return tree.size === 0 || tree.has(revision.rev) ? [revision] : source.findLeavesOf(revision);
   };
-  const replacements = await pMap(revisions, replace, { concurrency: MAX_CONCURRENT_TREE_READS });
+  const replacements = await pLimit(MAX_CONCURRENT_TREE_READS).map(revisions, replace);
   return replacements.flat();
 }

@@ -2,9 +2,9 @@
 // index.ts documents it.
 import { Log } from '../core/log.ts';
 import { LocalDatabase } from '../databases/local/local-database.ts';
-import { assertLocal, assertRemote, assertValid } from '../extensions/pending/find-pending.ts';
+import { assertRemote, assertValid } from '../extensions/pending/find-pending.ts';
 import { compareDatabases } from '../extensions/verify/comparison.ts';
-import { assertVerifyOptions } from '../extensions/verify/options.ts';
+import { assertMayRepair, assertVerifyOptions } from '../extensions/verify/options.ts';
 import { planRepair } from '../extensions/verify/repair-guard.ts';
 import {
   rememberSetup,
@@ -14,6 +14,7 @@ import {
 import {
   type DatabaseArgument,
   type DatabaseOptions,
+  isPouchInstance,
   type PouchConstructor,
   type PouchInstance,
 } from '../pouchdb-internals/members.ts';
@@ -26,9 +27,10 @@ export async function verify(
   remoteArgument: unknown,
   options: unknown = {},
 ): Promise<VerifyResult> {
-  assertLocal('verify', db);
+  if (!isPouchInstance(db)) throw new TypeError('verify: the first argument must be a database');
   assertRemote('verify', remoteArgument);
   assertVerifyOptions(options);
+  assertMayRepair(db, options);
   const { signal, repair, onProgress } = options;
   const { plugin: pluginOptions = {}, copy, push, pull } = normalizeOptions(options);
   assertValid('verify', push);

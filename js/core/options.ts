@@ -11,7 +11,7 @@ import { hasMethod, isArray, isNumber, isRecord, isString } from '../util/guards
 export const DEFAULT_CONCURRENCY = 4;
 
 /** Limit on prefetched documents: several batches of 1 MB, and still small enough for a phone. */
-export const DEFAULT_MAX_BUFFER_BYTES = 16 * 1024 * 1024;
+const DEFAULT_MAX_BUFFER_BYTES = 16 * 1024 * 1024;
 
 /** Idle timeout of a request. Lets a live replication notice a dead connection within 30 s. */
 export const DEFAULT_STALL_TIMEOUT_MS = 20_000;
@@ -24,9 +24,21 @@ export function builtinReadSize(batchSize: number | undefined): number {
   return Math.min(batchSize ?? BUILTIN_BATCH_SIZE, BUILTIN_BATCH_SIZE);
 }
 
-/** Whether the app has raised `batch_size`, to have more documents in each request. */
-export function isLargeBatchSize(batchSize: number | undefined): boolean {
-  return batchSize !== undefined && batchSize > BUILTIN_BATCH_SIZE;
+/** The default `batches_limit` of PouchDB's built-in replicator. */
+const BUILTIN_BATCHES_LIMIT = 10;
+
+/** Returns the number of changes in a batch if the app's options determine it. */
+export function requestedBatchSize(options: {
+  batch_size?: number;
+  batches_limit?: number;
+}): number | undefined {
+  const { batch_size: batchSize, batches_limit: batchesLimit = BUILTIN_BATCHES_LIMIT } = options;
+  // A batch of the plugin's own size would be larger than all that the app allows.
+  return batchSize ?? (batchesLimit < BUILTIN_BATCHES_LIMIT ? BUILTIN_BATCH_SIZE : undefined);
+}
+
+export function maxBufferBytesOf(pluginOptions: Options): number {
+  return pluginOptions.maxBufferBytes ?? DEFAULT_MAX_BUFFER_BYTES;
 }
 
 /** `setTimeout` fires at once for a longer delay. */

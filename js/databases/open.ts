@@ -1,5 +1,6 @@
 // Opens a PouchDB instance as a database, and chooses its route. The planned one needs a server, the
 // engine, and methods that are PouchDB's own. Everything else takes the plain one.
+
 import { messageOf } from '../core/errors.ts';
 import type { Log } from '../core/log.ts';
 import type { StatsCollector } from '../core/stats.ts';
@@ -10,24 +11,13 @@ import type { PouchInstance } from '../pouchdb-internals/members.ts';
 import type { Options } from '../public-types.ts';
 import { resolveEndpoint } from './common/private-adapter.ts';
 import { CouchDatabase } from './couch/couch-database.ts';
-import { findBypassedCode, Server } from './couch/server/server.ts';
+import { findBypassedCode } from './couch/server/server.ts';
 import type { Database } from './database.ts';
 import { LocalDatabase } from './local/local-database.ts';
 import { PlainDatabase } from './plain/plain-database.ts';
-import type { RemoteDatabase } from './remote-database.ts';
-import type { Source } from './source.ts';
-import type { Target } from './target.ts';
 
-/** A database in all its roles, with the members that only its owner calls. */
-export type OpenDatabase = Source &
-  Target & {
-    /** Aborts the plugin's own requests. The app's instance stays open. */
-    close?(): void;
-    /** Aborts the plugin's own requests and forgets their results, because the network has changed. */
-    resetConnections?(): void;
-  };
-
-export type OpenServer = OpenDatabase & RemoteDatabase;
+/** A database that is reached through the methods of its instance. */
+export type PouchDatabase = LocalDatabase | PlainDatabase;
 
 export interface OpenOptions {
   /** Counts the requests to a remote database. */
@@ -37,12 +27,10 @@ export interface OpenOptions {
 }
 
 /** Waits for the engine, but sends no request. Close the result when it is no longer needed. */
-export async function openDatabase(
-  pouch: PouchInstance,
-  options: OpenOptions,
-): Promise<OpenDatabase> {
+export async function openDatabase(pouch: PouchInstance, options: OpenOptions): Promise<Database> {
   const { stats, log, pluginOptions = {} } = options;
   if (!pouch._remote) return new LocalDatabase(pouch, log);
+
   const origin = getHttpOrigin(pouch);
   const endpoint = origin && (await resolveEndpoint(pouch, origin));
   if (!endpoint)
@@ -54,32 +42,43 @@ export async function openDatabase(
   return new CouchDatabase({ pouch, origin, endpoint, pluginOptions, stats, log });
 }
 
-/** Returns the database, or a new one on the plain route if the planned one can no longer be used. */
-export function usableDatabaseOf(database: OpenDatabase): OpenDatabase {
-  const { pouch, log, whyUnusable: reason } = database;
-  return reason ? new PlainDatabase(pouch, log, reason) : database;
+/** Returns the databases on a route that all of them can take. Those that need no change stay. */
+export function onUsableRoute<Databases extends Database[]>(databases: Databases): Databases {
+  const reasons = databases.map((each) => (isPlainRemote(each) ? each.reason : each.whyUnusable));
+  const reason = reasons.find(Boolean);
+  if (!reason) return databases;
+  const toPlain = (each: Database) =>
+    serverOf(each) ? new PlainDatabase(each.pouch, each.log, reason) : each;
+  return Object.assign([], databases, databases.map(toPlain));
 }
 
-/** Runs a task with a database, and once more if it fails because the planned route has ended. */
-export async function withDatabase<T>(
-  pouch: PouchInstance,
+/** Runs a task with some databases, and once more if it fails because the planned route has ended. */
+export async function withDatabases<T>(
+  [first, second]: [PouchInstance, PouchInstance],
   options: OpenOptions,
-  task: (database: OpenDatabase) => Promise<T>,
+  task: (databases: [Database, Database]) => Promise<T>,
 ): Promise<T> {
-  const database = await openDatabase(pouch, options);
+  const opened = await Promise.all([openDatabase(first, options), openDatabase(second, options)]);
+  const databases = onUsableRoute(opened);
   try {
-    return await task(database);
+    return await task(databases);
   } catch (error) {
-    if (!database.whyUnusable) throw error;
+    if (!databases.some(({ whyUnusable }) => whyUnusable)) throw error;
   } finally {
-    database.close?.();
+    for (const database of opened) database.close?.();
   }
-  return task(usableDatabaseOf(database));
+  return task(onUsableRoute(databases));
 }
 
 /** Returns the database if it is on the planned route. */
-export function serverOf(database: Database): Server | undefined {
-  return database instanceof Server ? database : undefined;
+export function serverOf(database: Database): CouchDatabase | undefined {
+  return database instanceof CouchDatabase ? database : undefined;
+}
+
+/** @throws {TypeError} if the database is on the planned route. */
+export function asPouchDatabase(database: Database): PouchDatabase {
+  if (isLocal(database) || isPlainRemote(database)) return database;
+  throw new TypeError("The database is not reached through PouchDB's methods");
 }
 
 /** Whether the database is a server on the plain route. */

@@ -1,6 +1,6 @@
 // Compiles and instantiates the WebAssembly module, once per process or page. This is the only
 // module that imports the engine's code, and the React Native build replaces it.
-import { type Bindings, createBindings, type Engine } from '../../pkg/engine.js';
+import { type Bindings, createBindings } from '../../pkg/engine.js';
 import { gzippedBase64 } from '../../pkg/engine-bytes.js';
 import { messageOf } from '../core/errors.ts';
 import { Log } from '../core/log.ts';
@@ -13,22 +13,20 @@ import { isString } from '../util/guards.ts';
 import { guardExports, hasTrapped } from './trap-guard.ts';
 import { getWasmSource } from './wasm-source.ts';
 
-export type EngineClass = typeof Engine;
-
 /** How long to wait for a `wasm` URL. At 20 kB/s, the gzipped file takes less than half of this. */
 const MAX_DOWNLOAD_WAIT_MS = 5_000;
 
 /** Only the message tells a blocked module from an invalid one. Firefox uses the abbreviation. */
 const CSP_ERROR_PATTERN = /Content.Security.Policy|\bCSP\b/i;
 
-let loading: Promise<EngineClass> | undefined;
+let loading: Promise<Bindings> | undefined;
 
 /** Also set by a download that ends after `loading` has timed out. */
-let loadedClass: EngineClass | undefined;
+let loaded: Bindings | undefined;
 
 /** Returns the engine if it can be used without waiting. */
-export function getLoadedEngine(): EngineClass | undefined {
-  return hasTrapped() ? undefined : loadedClass;
+export function getLoadedEngine(): Bindings | undefined {
+  return hasTrapped() ? undefined : loaded;
 }
 
 /**
@@ -38,24 +36,24 @@ export function getLoadedEngine(): EngineClass | undefined {
  * @throws if WebAssembly is missing or blocked, the `wasm` option is invalid, its URL fails or has
  *   not loaded in time, or the engine has trapped.
  */
-export async function loadEngine(log = new Log()): Promise<EngineClass> {
+export async function loadEngine(log = new Log()): Promise<Bindings> {
   loading ??= loadOnce(log);
-  const engineClass = loadedClass ?? (await loading);
+  const engine = loaded ?? (await loading);
   if (hasTrapped()) throw new Error('the engine trapped earlier');
-  return engineClass;
+  return engine;
 }
 
-async function loadOnce(log: Log): Promise<EngineClass> {
+async function loadOnce(log: Log): Promise<Bindings> {
   if (!hasWebAssembly) throw new Error('there is no WebAssembly');
   const source = getWasmSource() ?? (await decodeEmbeddedBytes());
   const starting = startEngine(source, log);
   const isUrl = isString(source) || source instanceof URL;
-  const engineClass = await (isUrl ? resolveWithin(starting, MAX_DOWNLOAD_WAIT_MS) : starting);
-  if (!engineClass) throw new Error('the engine is still being downloaded');
-  return engineClass;
+  const engine = await (isUrl ? resolveWithin(starting, MAX_DOWNLOAD_WAIT_MS) : starting);
+  if (!engine) throw new Error('the engine is still being downloaded');
+  return engine;
 }
 
-async function startEngine(source: WasmSource, log: Log): Promise<EngineClass> {
+async function startEngine(source: WasmSource, log: Log): Promise<Bindings> {
   const textCodecs = getTextCodecs();
   if (!textCodecs) throw new Error('there is no TextDecoder');
   const bindings = createBindings({ guardExports, ...textCodecs });
@@ -69,8 +67,8 @@ async function startEngine(source: WasmSource, log: Log): Promise<EngineClass> {
     );
     throw new Error('the Content-Security-Policy blocks WebAssembly', { cause: error });
   }
-  loadedClass = bindings.Engine;
-  return loadedClass;
+  loaded = bindings;
+  return loaded;
 }
 
 async function instantiate({ init, initSync }: Bindings, source: WasmSource): Promise<unknown> {

@@ -159,7 +159,6 @@ function sendWithGlobalFetch(
   // PouchDB may use a polyfill of `Headers` that the global `fetch` does not accept.
   const headers = new Headers(Array.from(init.headers));
   // A replacement expects a URL and options, as from PouchDB, but the engine passes a `Request`.
-  if (callNativeFetch && !isGlobalFetchReplaced())
-    return callNativeFetch(globalThis, url, init.method ?? 'GET', headers, init.body, init.signal);
+  if (callNativeFetch && !isGlobalFetchReplaced()) return callNativeFetch(url, init, headers);
   return fetch(url, { ...init, headers });
 }

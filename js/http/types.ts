@@ -1,5 +1,5 @@
 // Requests and responses as they pass between PouchDB's HTTP adapter, the plugin and `fetch`.
-import type { EngineFetch } from '../../pkg/engine.js';
+
 import type { RequestContext } from '../core/errors.ts';
 import type { BinaryData, Bytes } from '../platform/binary.ts';
 import type { Deadline } from './deadline.ts';
@@ -29,7 +29,7 @@ export interface RequestSettings {
   /** The request writes documents. */
   isUpload?: boolean;
   /** Sends the request if the platform's own `fetch` would. The engine calls that itself. */
-  callNativeFetch?: EngineFetch;
+  callNativeFetch?: NativeFetch;
   /** For a request without a `deadline`: receives `results` while they arrive. See `streamText`. */
   earlyResults?: EarlyResults;
 }
@@ -106,3 +106,10 @@ export function createHeadersLike(template: Headers, entries: [string, string][]
 function isHeadersClass(value: unknown): value is typeof Headers {
   return typeof value === 'function';
 }
+
+/** Sends a GET or a POST with the user's cookies, and with `headers` in place of those of `init`. */
+export type NativeFetch = (
+  url: string,
+  init: FetchInit & { signal: AbortSignal },
+  headers: Headers,
+) => Promise<Response>;

@@ -15,6 +15,11 @@ export type RevisionOutcome =
   | { type: 'omitted' }
   | { type: 'error'; error: unknown };
 
+export interface RevisionRead {
+  revision: RevisionRef;
+  outcome: RevisionOutcome;
+}
+
 export function isDoc(value: unknown): value is Doc {
   return isRecord(value) && isString(value._id) && isString(value._rev);
 }
@@ -55,18 +60,18 @@ export function parseBulkGetResults(body: unknown, context: RequestContext): Bul
  * Matches a response regardless of how its rows are grouped or ordered, using the documents'
  * histories. A leaf that descends from several of the revisions is only returned for the first.
  *
- * @returns A function that returns the outcome for one requested revision.
+ * @returns A function that returns the outcomes for some of the requested revisions.
  */
 export function matchByDocument(
   results: readonly BulkGetResult[],
   requested: readonly RevisionRef[],
-): (revision: RevisionRef) => RevisionOutcome {
+): (revisions: readonly RevisionRef[]) => RevisionRead[] {
   const rowsById = new Map<string, BulkGetRow[]>();
   for (const { id, docs } of results) rowsById.set(id, rowsById.get(id)?.concat(docs) ?? docs);
   const returnedDocs = new Set<Doc>();
   let unansweredOutcome: RevisionOutcome | undefined;
 
-  return ({ id, rev }) => {
+  const outcomeOf = ({ id, rev }: RevisionRef): RevisionOutcome => {
     const rows = rowsById.get(id) ?? [];
     let docs: Doc[] | undefined;
     for (const { ok: doc } of rows) {
@@ -84,6 +89,7 @@ export function matchByDocument(
     unansweredOutcome ??= outcomeOfUnanswered(rowsById, requested);
     return unansweredOutcome;
   };
+  return (revisions) => revisions.map((revision) => ({ revision, outcome: outcomeOf(revision) }));
 }
 
 /** A row that matches no requested revision may report the failure of any of them. */

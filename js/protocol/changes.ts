@@ -121,7 +121,7 @@ export function buildChangesRequest(options: ChangesOptions): ChangesRequest {
     params.view = view;
   }
   if (isRecord(options.query_params)) Object.assign(params, options.query_params);
-  // The reader sets these for each page.
+  // These are set for each page.
   delete params.since;
   delete params.limit;
   delete params.seq_interval;

@@ -10,12 +10,7 @@ export interface DiffResult {
   missing: RevisionSet;
   /** A document that could not be compared, and all later ones. The first entry has the error. */
   failed: BulkDocsResult[];
-  /** The target was not asked, because the changes look like new local edits. */
-  isAssumed?: boolean;
 }
-
-/** Rejects if the target fails for all documents, or the signal aborts. */
-export type DiffFunction = (rows: readonly DocLeaves[], signal: AbortSignal) => Promise<DiffResult>;
 
 /** Returns what a target without any of these revisions would lack. */
 export function allMissing(rows: readonly DocLeaves[]): RevisionSet {

@@ -17,10 +17,6 @@ export class RevisionSet {
     return this.#size;
   }
 
-  get documentCount(): number {
-    return this.#revisionsById.size;
-  }
-
   get isEmpty(): boolean {
     return this.#revisionsById.size === 0;
   }

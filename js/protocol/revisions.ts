@@ -33,6 +33,11 @@ export function toChange(row: FeedRow): Change {
   return { id: row.id, leaves: leavesOf(row), seq: row.seq, row };
 }
 
+/** Returns a change for leaves that no feed has listed. */
+export function listedChangeOf({ id, leaves }: DocLeaves): Change {
+  return { id, leaves, seq: 0, row: { id, changes: [], seq: 0 } };
+}
+
 /** Returns a change of the same document and position, with other leaves. */
 export function withLeaves({ row }: Change, leaves: readonly RevisionRef[]): Change {
   return toChange({ ...row, changes: leaves.map(({ rev }) => ({ rev })) });
@@ -50,7 +55,7 @@ export function leavesOfAll(rows: readonly DocLeaves[]): RevisionRef[] {
   return flatMap(rows, ({ leaves }) => leaves);
 }
 
-export function toDocLeaves(revision: RevisionRef): DocLeaves {
+function toDocLeaves(revision: RevisionRef): DocLeaves {
   return { id: revision.id, leaves: [revision] };
 }
 

@@ -1,16 +1,16 @@
 // Maintains the entry of a replication in `PouchDB.activeTasks`, which exists since PouchDB 8.
-import type { Source } from '../databases/source.ts';
+import type { Database } from '../databases/database.ts';
 import { seqNumber } from '../protocol/sequences.ts';
 import type { Seq } from '../protocol/types.ts';
 import { canonicalUrl } from '../util/url.ts';
 
 export class ActiveTask {
-  readonly #source: Source;
+  readonly #source: Database;
   readonly #label: string;
   #id: string | undefined;
   #completedCount = 0;
 
-  constructor(source: Source, isLive: boolean) {
+  constructor(source: Database, isLive: boolean) {
     this.#source = source;
     this.#label = isLive ? 'continuous replication' : 'replication';
   }

@@ -31,7 +31,7 @@ export async function fallBackToBuiltin(
   replication.setCancelHandler(() => {});
   await checkpointWritten;
 
-  context.hooks.notify({ type: 'handedOver' });
+  context.events.notify({ type: 'handedOver' });
   // `since` has been stored as the checkpoint. PouchDB checks some options with `in`.
   const builtinOptions = withoutUndefined({ ...context.options, since: undefined });
   const builtin = group.startBuiltinReplicator(builtinOptions);

@@ -1,15 +1,15 @@
-// Makes the plain route fall back to PouchDB's batch size, and to one request at a time. It does so
+// Makes the plain route fall back to PouchDB's batch size, without reading ahead. It does so
 // when it may be throttled, and after any failure in a backlog, because an error rarely shows that a
 // limit has caused it.
 import { isPlainRemote } from '../databases/open.ts';
 import { isFetchFailure, isThrottled } from '../http/error-classes.ts';
-import type { TransferContext } from '../pipeline/context.ts';
+import type { TransferContext } from '../transfer/types.ts';
 
 /** How far an attempt had got when it failed. */
 export interface AttemptProgress {
   /** It has started, and has not reached the end of the feed. */
   isCatchingUp: boolean;
-  /** It has read at least one full batch of PouchDB. */
+  /** It has read at least one full batch of PouchDB, or has asked the feed for more. */
   hasBacklog: boolean;
 }
 

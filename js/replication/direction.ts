@@ -1,18 +1,17 @@
 // The state of one direction of a replication that outlives its attempts.
+import type { Database } from '../databases/database.ts';
 import { isPlainRemote } from '../databases/open.ts';
-import type { Source } from '../databases/source.ts';
-import type { Target } from '../databases/target.ts';
 import type { RequestFailures } from '../http/request-failures.ts';
-import type { TransferContext } from '../pipeline/context.ts';
-import { HookList, type Outcome } from '../pipeline/hooks.ts';
-import { createStages, type Stages } from '../pipeline/stages.ts';
 import {
   type BuiltinReplication,
+  type EventEmitter,
   isLive,
   type ReplicateOptions,
 } from '../pouchdb-internals/members.ts';
 import { isRelativeSeq, seqNumber } from '../protocol/sequences.ts';
 import type { Seq } from '../protocol/types.ts';
+import { EventStream, type Outcome } from '../transfer/events.ts';
+import type { TransferContext, TransferOptions } from '../transfer/types.ts';
 import { ActiveTask } from './active-task.ts';
 import type { Attempt } from './attempt.ts';
 import { BuiltinLimits } from './builtin-limits.ts';
@@ -29,7 +28,7 @@ import type { ServerPair } from './server-pair.ts';
 /** What a direction needs from its call, and so from the other direction of a `sync`. */
 export interface Group {
   /** Returns the source and the target for the next attempt. */
-  chooseDatabases(): [Source, Target];
+  chooseDatabases(): [Database, Database];
   /** Returns the ID of the checkpoint documents, given the results of the databases' `id()`. */
   computeReplicationId(sourceId: string, targetId: string): Promise<string>;
   /** Resolves when this direction may send its first requests. */
@@ -50,7 +49,7 @@ export interface Group {
 }
 
 export interface DirectionOptions {
-  /** Until the first attempt, without hooks. */
+  /** Until the first attempt, without subscribers. */
   context: TransferContext;
   call: Call;
   direction: CallDirection;
@@ -78,17 +77,20 @@ export class Direction {
   readonly ownCheckpoint: OwnCheckpoint | undefined;
   readonly activeTask: ActiveTask;
   readonly builtinLimits: BuiltinLimits;
+  /** Is set when a batch or several attempts have failed, until something is written. */
+  isCareful = false;
   /** The most changes that an attempt has finished from the latest starting point. */
   furthest: { since: Seq; count: number } | undefined;
-  /** See `FeedControls.sizerKey`. After a backoff, the size of the pages starts anew. */
-  sizerKey = {};
+  /** Where the latest attempt has started. After a backoff, it is `undefined`. */
+  latestSince: Seq | undefined;
+  /** Whether the `first` event has been emitted. */
+  hasEmittedFirst = false;
   readonly #options: DirectionOptions;
   #context: TransferContext;
-  #stages: Stages;
+
   /** The app's `since` option, until it has been stored as the checkpoint. */
   #unsavedSince: Seq | undefined;
   #wasSeqUnstable = false;
-  #isCareful = false;
 
   constructor(parts: DirectionOptions, failures: RequestFailures) {
     const { source, options } = parts.context;
@@ -102,7 +104,7 @@ export class Direction {
     this.pushPosition = parts.pushPosition;
     this.group = parts.group;
     this.#context = context;
-    this.#stages = createStagesFor(context);
+    recordRoute(context);
     this.ownCheckpoint = options.filter ? new OwnCheckpoint() : undefined;
     this.activeTask = new ActiveTask(source, isLive(options));
     this.builtinLimits = new BuiltinLimits(() => this.#context);
@@ -114,21 +116,14 @@ export class Direction {
     return this.#context;
   }
 
-  /** They are replaced if a database changes its route. */
-  get stages(): Stages {
-    return this.#stages;
+  /** How careful the next attempt is. */
+  get care(): TransferOptions['care'] {
+    if (this.outageProbe.isBlocked || this.builtinLimits.isActive) return 'always';
+    return this.isCareful ? 'untilWritten' : 'none';
   }
 
-  /**
-   * Is set when a batch or several attempts have failed, until something is written. See
-   * `PipelineOptions.isCareful`.
-   */
-  get isCareful(): boolean {
-    return this.#isCareful || this.outageProbe.isBlocked;
-  }
-
-  set isCareful(isCareful: boolean) {
-    this.#isCareful = isCareful;
+  get emitters(): EventEmitter[] {
+    return Array.from(new Set([this.#options.call.emitter, this.replication]));
   }
 
   get isPush(): boolean {
@@ -144,11 +139,10 @@ export class Direction {
   prepare(attempt: Attempt): void {
     const { call, direction, extensions, pair, pulled } = this.#options;
     const [source, target] = this.group.chooseDatabases();
-    const hasChanged = source !== this.#context.source || target !== this.#context.target;
-    const hasBuiltinLimits = this.builtinLimits.isActive;
-    // With the previous hooks, each attempt would keep all earlier ones in memory.
-    const context = { ...this.#options.context, source, target, hasBuiltinLimits };
-    if (hasChanged) this.#stages = createStagesFor(context);
+
+    // With the previous events, each attempt would keep all earlier ones in memory.
+    const context = { ...this.#options.context, source, target };
+    recordRoute(context);
     if (attempt.isRetry) pair?.forgetId();
     const view: AttemptView = {
       call,
@@ -163,14 +157,20 @@ export class Direction {
     const attached = extensions.flatMap((extension) => extension.attach(view) ?? []);
     this.#context = {
       ...context,
-      hooks: new HookList([pulled?.attach(context) ?? {}, ...attached]),
+      events: new EventStream([pulled?.attach(context) ?? {}, ...attached]),
     };
+  }
+
+  /** Call this when a batch has been written. */
+  recordWrite(): void {
+    this.builtinLimits.recordWrite();
+    this.isCareful = false;
   }
 
   /** Emits the last event: at once as in PouchDB, unless local writes are pending. */
   end(outcome: Outcome): void {
     const emit = () => this.replication.end(outcome.event, outcome.value);
-    this.#context.hooks.notify({ type: 'ended', outcome });
+    this.#context.events.notify({ type: 'ended', outcome });
     const writing = this.group.beforeEnd();
     if (writing) void writing.then(emit);
     else emit();
@@ -197,13 +197,13 @@ export class Direction {
 
   /** Reacts to a checkpoint of the server that has gone back. */
   async handleRestore(
-    hooks: HookList,
+    events: EventStream,
     { restartsOther }: { restartsOther: boolean },
   ): Promise<void> {
     if (!this.pair) return;
     this.pulled?.clear();
     if (restartsOther) this.group.restartOtherDirection();
-    await hooks.run((each) => each.onDoubt?.({ type: 'restored' }));
+    await events.emit({ type: 'restored' });
   }
 
   /**
@@ -217,9 +217,7 @@ export class Direction {
   }
 }
 
-function createStagesFor(context: TransferContext): Stages {
-  const { source, target, stats } = context;
+function recordRoute({ source, target, stats }: TransferContext): void {
   const plainRemote = [source, target].find(isPlainRemote);
   if (plainRemote) stats.recordEngineFallback(plainRemote.reason);
-  return createStages(context);
 }

@@ -1,13 +1,13 @@
 // Emits the events of one direction of a replication as PouchDB's replicator does, in its order, and
 // keeps their counters. See `replicate` in pouchdb-replication.
 import { inspectError, isDenial } from '../core/errors.ts';
-import type { ChangesPage } from '../databases/common/changes-reader.ts';
+import type { ChangesPage } from '../databases/common/feed.ts';
 import { isFailure, type WriteResult } from '../databases/common/write.ts';
 import { isNetworkError, markAsNetworkError } from '../http/error-classes.ts';
-import type { HookEvent } from '../pipeline/hooks.ts';
 import { RevisionSet } from '../protocol/revision-set.ts';
 import { revisionOf } from '../protocol/revisions.ts';
 import type { BulkDocsResult, Doc, Seq } from '../protocol/types.ts';
+import type { Notification } from '../transfer/events.ts';
 import { isRecord } from '../util/guards.ts';
 import { type Counters, createCounters, type Replication } from './emitters.ts';
 
@@ -18,8 +18,8 @@ export interface ReplicationResult extends Counters {
 
 export interface EventsOptions {
   replication: Replication;
-  /** Passes an event to the hooks of the latest attempt. */
-  notify: (event: HookEvent) => void;
+  /** Passes an event to the extensions of the latest attempt. */
+  notify: (event: Notification) => void;
   /** Is called for each `active`, and for each `paused` without an error. */
   onProgress: () => void;
 }

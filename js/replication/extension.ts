@@ -1,14 +1,14 @@
 // The seam between a replication and its extensions. The core keeps documents safe with none of
-// them, and imports none. api/extensions.ts lists them, and pipeline/hooks.ts has their hooks.
+// them, and imports none. api/extensions.ts lists them, and transfer/events.ts has their events.
 import type { StatsCollector } from '../core/stats.ts';
-import type { TransferContext } from '../pipeline/context.ts';
-import type { Hooks } from '../pipeline/hooks.ts';
 import type {
   EventEmitter,
   PouchInstance,
   ReplicateOptions,
 } from '../pouchdb-internals/members.ts';
 import type { Options } from '../public-types.ts';
+import type { Listeners } from '../transfer/events.ts';
+import type { TransferContext } from '../transfer/types.ts';
 import type { Replication } from './emitters.ts';
 import type { ServerPair } from './server-pair.ts';
 
@@ -17,8 +17,8 @@ import type { ServerPair } from './server-pair.ts';
  * ```ts
  * export const denialLog: Extension = {
  *   attach: ({ context }) => ({
- *     afterWrite({ results }) {
- *       for (const { id } of results.filter(isDenial)) context.log.debug(`${id} was denied`);
+ *     written({ result }) {
+ *       for (const { id } of result.results.filter(isDenial)) context.log.debug(`${id} was denied`);
  *     },
  *   }),
  * };
@@ -28,10 +28,10 @@ export interface Extension {
   /** Runs before `replicate()` or `sync()` returns. The result's members are added to `fastSync`. */
   describe?(call: Call): object;
   /**
-   * Runs at the start of each attempt of each direction, and returns the hooks for that attempt.
+   * Runs at the start of each attempt of each direction, and returns the listeners for that attempt.
    * State that outlives it belongs in a `WeakMap`, by `call` or by `direction`.
    */
-  attach(attempt: AttemptView): Hooks | undefined;
+  attach(attempt: AttemptView): Listeners | undefined;
 }
 
 /** One call of `replicate()` or `sync()`. */
@@ -57,7 +57,7 @@ export interface AttemptView {
   readonly call: Call;
   readonly direction: CallDirection;
   /** The opened databases, the options, and a log that names the URL and the direction. */
-  readonly context: Omit<TransferContext, 'hooks'>;
+  readonly context: Omit<TransferContext, 'events'>;
   /** `undefined` unless one database is local, and the other one is a server. */
   readonly pair: ServerPair | undefined;
   /** An earlier attempt of this direction has failed or was restarted. */

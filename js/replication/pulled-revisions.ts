@@ -1,12 +1,12 @@
 // Remembers which revisions were just pulled from a server. They reappear in the local feed as echoes,
 // which a push leaves to its second pass, so that edits go first. This is only a hint about order:
 // every echo is compared, because the server may have lost it. So hashes do, and nothing is stored.
-import type { TransferContext } from '../pipeline/context.ts';
-import type { Hooks } from '../pipeline/hooks.ts';
 import { type CheckpointDoc, findSharedSeq, isEarlier } from '../protocol/checkpoint.ts';
 import { otherLeavesOfConflicts } from '../protocol/diff-result.ts';
 import { hashRevision, leavesOfAll, revisionOf } from '../protocol/revisions.ts';
 import type { RevisionRef } from '../protocol/types.ts';
+import type { Listeners } from '../transfer/events.ts';
+import type { TransferContext } from '../transfer/types.ts';
 import { canonicalUrl } from '../util/url.ts';
 import type { ServerPair } from './server-pair.ts';
 
@@ -45,16 +45,16 @@ export class PulledRevisions {
     return this.size > 0 && this.#hashes.has(hashRevision(revision));
   }
 
-  /** Returns the hooks that add what an attempt pulls, or forget what it has pushed. */
-  attach({ source }: Pick<TransferContext, 'source'>): Hooks {
+  /** Returns the listeners that add what an attempt pulls, or forget what it has pushed. */
+  attach({ source }: Pick<TransferContext, 'source'>): Listeners {
     if (source.isRemote) {
       return {
-        afterDiff: (changes, diff) => this.#add(otherLeavesOfConflicts(changes, diff)),
-        beforeWrite: (docs) => this.#add(docs.map(revisionOf)),
+        compared: ({ changes, diff }) => this.#add(otherLeavesOfConflicts(changes, diff)),
+        writing: ({ docs }) => this.#add(docs.map(revisionOf)),
       };
     }
     return {
-      afterAdvance: ({ changes }) => {
+      batchFinished: ({ changes }) => {
         if (this.size === 0) return;
         for (const leaf of leavesOfAll(changes)) this.#hashes.delete(hashRevision(leaf));
       },

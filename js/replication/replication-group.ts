@@ -3,9 +3,8 @@
 import { Log } from '../core/log.ts';
 import { stallTimeoutOf } from '../core/options.ts';
 import type { RestartReason } from '../core/restarts.ts';
-import { isLocal, type OpenDatabase, openDatabase, usableDatabaseOf } from '../databases/open.ts';
-import { isRemote } from '../databases/remote-database.ts';
-import { HookList } from '../pipeline/hooks.ts';
+import { type Database, isRemote } from '../databases/database.ts';
+import { isLocal, onUsableRoute, openDatabase } from '../databases/open.ts';
 import { type ConnectivityChange, onConnectivityChange } from '../platform/connectivity.ts';
 import { getHttpOrigin, HIDDEN_SOURCE_ADVICE } from '../pouchdb-internals/builtin-code.ts';
 import {
@@ -15,6 +14,7 @@ import {
   type PouchInstance,
 } from '../pouchdb-internals/members.ts';
 import { computeReplicationId } from '../pouchdb-internals/replication-id.ts';
+import { EventStream } from '../transfer/events.ts';
 import { createDeferred, whenSettled } from '../util/async.ts';
 import { redactedUrl } from '../util/url.ts';
 import type { Group } from './direction.ts';
@@ -70,9 +70,9 @@ function warnIfOpenedUnseen(pouch: PouchInstance, log: Log): void {
 class ReplicationGroup {
   readonly #params: StartParams;
   /** The source and target of the first direction, as they were opened. */
-  readonly #databases: [OpenDatabase, OpenDatabase];
+  readonly #databases: [Database, Database];
   /** The same two, on the routes that the next attempt takes. */
-  #usableDatabases: [OpenDatabase, OpenDatabase];
+  #usableDatabases: [Database, Database];
   readonly #log: Log;
   readonly #pair: ServerPair | undefined;
   readonly #pulled: PulledRevisions | undefined;
@@ -84,14 +84,14 @@ class ReplicationGroup {
   #unendedCount = 0;
   #stopWatchingConnectivity: (() => void) | undefined;
 
-  constructor(params: StartParams, databases: [OpenDatabase, OpenDatabase], log: Log) {
+  constructor(params: StartParams, databases: [Database, Database], log: Log) {
     const { directions } = params.call;
     const push = pushOf(params.call);
     this.#params = params;
     this.#databases = databases;
-    this.#usableDatabases = databases;
+    this.#usableDatabases = onUsableRoute(databases);
     this.#log = log;
-    this.#pair = ServerPair.between(...databases);
+    this.#pair = ServerPair.between(...this.#usableDatabases);
     this.#pulled = this.#pair && PulledRevisions.of(this.#pair);
     this.#runningDirections = new Set(directions);
     const pull = directions.find((direction) => direction !== push);
@@ -123,11 +123,10 @@ class ReplicationGroup {
   }
 
   /** Returns the source and the target. If a route changes, the other direction restarts too. */
-  #chooseDatabases(direction: CallDirection): [OpenDatabase, OpenDatabase] {
+  #chooseDatabases(direction: CallDirection): [Database, Database] {
     const unusable = this.#usableDatabases.filter(({ whyUnusable }) => whyUnusable);
     if (unusable.length > 0) {
-      const [first, second] = this.#usableDatabases;
-      this.#usableDatabases = [usableDatabaseOf(first), usableDatabaseOf(second)];
+      this.#usableDatabases = onUsableRoute(this.#usableDatabases);
       const remote = this.#usableDatabases.find(isRemote);
       if (remote) this.#pair?.changeRoute(remote);
       this.#restartOthers(direction, 'routeChanged');
@@ -152,7 +151,7 @@ class ReplicationGroup {
       pluginOptions: call.pluginOptions,
       stats: direction.stats,
       log: this.#log.child(target.isRemote ? 'push' : 'pull'),
-      hooks: new HookList(),
+      events: new EventStream(),
     };
     const replicator = new Replicator({
       context,

@@ -15,10 +15,10 @@ import { backoffOf, MIN_WORK_DELAY_MS } from '../http/backoff.ts';
 import { isNetworkError, isTimeout, mayBeOutage } from '../http/error-classes.ts';
 import { RequestFailures } from '../http/request-failures.ts';
 import { MAX_RETRY_DELAY_MS, retryAfterOf } from '../http/retry-after.ts';
-import { MissingRevisionError } from '../pipeline/batch.ts';
-import type { HookList } from '../pipeline/hooks.ts';
 import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.ts';
 import { isLive } from '../pouchdb-internals/members.ts';
+import type { EventStream } from '../transfer/events.ts';
+import { MissingRevisionError } from '../transfer/undelivered.ts';
 import { Notifier, resolveWithin, sleep, throwIfAborted } from '../util/async.ts';
 import { canonicalUrl } from '../util/url.ts';
 import { Attempt, type AttemptEnd } from './attempt.ts';
@@ -26,7 +26,7 @@ import { fallBackToBuiltin } from './builtin-fallback.ts';
 import { RollbackError } from './checkpoints/restore-detector.ts';
 import { Direction, type DirectionOptions } from './direction.ts';
 import { ReplicationEvents } from './events.ts';
-import { Loop } from './loop.ts';
+import { Reporter } from './reporter.ts';
 import { Startup } from './start.ts';
 
 /** If this many restarts make no progress, the next one counts as a failure. */
@@ -48,11 +48,11 @@ export class Replicator {
   #attempt: Attempt;
   #startup: Startup | undefined;
   /** Set once the latest attempt has started. */
-  #loop: Loop | undefined;
+  #reporter: Reporter | undefined;
   /** Resolves when the work of the latest attempt has stopped. */
   #work = Promise.resolve();
   /** An attempt may notice a restore after its end. */
-  readonly #hooksByAttempt = new WeakMap<Attempt, HookList>();
+  readonly #eventsByAttempt = new WeakMap<Attempt, EventStream>();
   #hasStopped = false;
   #lastBackoffMs = 0;
   readonly #retryRequested = new Notifier();
@@ -67,7 +67,7 @@ export class Replicator {
       retries: Boolean(options.context.options.retry),
       onLasting: (error) => this.#events.reportFailing(error),
       onRecovered: () => {
-        direction.context.hooks.notify({ type: 'requestsFailing', error: null });
+        direction.context.events.notify({ type: 'requestsFailing', error: null });
         this.#events.reportResumed({ isCaughtUp: this.#isCaughtUp });
       },
     });
@@ -75,7 +75,7 @@ export class Replicator {
     this.#direction = direction;
     this.#events = new ReplicationEvents({
       replication: direction.replication,
-      notify: (event) => direction.context.hooks.notify(event),
+      notify: (event) => direction.context.events.notify(event),
       // As in PouchDB, the backoff only grows while no change can be read.
       onProgress: () => (this.#lastBackoffMs = 0),
     });
@@ -98,12 +98,12 @@ export class Replicator {
    * @param isNewNetwork - All requests were aborted, so other work in progress has to start again.
    */
   wakeUp(isNewNetwork: boolean): void {
-    const loop = this.#loop;
+    const reporter = this.#reporter;
     this.#retryRequested.notifyAll();
     if (this.#attempt.signal.aborted) {
       this.#lastBackoffMs = 0;
-    } else if (loop?.isIdle && !(isNewNetwork && loop.hasBackgroundWork)) {
-      loop.pollNow(isNewNetwork);
+    } else if (reporter?.isIdle && !(isNewNetwork && reporter.hasBackgroundWork)) {
+      reporter.pollNow(isNewNetwork);
     } else if (isNewNetwork) {
       this.#attempt.restart('networkChanged');
     }
@@ -137,7 +137,7 @@ export class Replicator {
     const direction = this.#direction;
     const events = this.#events;
     const { signal } = attempt;
-    this.#loop = undefined;
+    this.#reporter = undefined;
     events.startAttempt();
     try {
       // The first restart is immediate, as it is usually the only one.
@@ -145,7 +145,7 @@ export class Replicator {
       if (doublings >= 0) await sleep(RESTART_DELAY_MS * 2 ** doublings, signal);
       throwIfAborted(signal);
       direction.prepare(attempt);
-      this.#hooksByAttempt.set(attempt, direction.context.hooks);
+      this.#eventsByAttempt.set(attempt, direction.context.events);
       const { source, target } = direction.context;
       for (const { liveness } of [source, target]) liveness?.watch(direction.failures, signal);
       if (direction.builtinLimits.isActive) {
@@ -153,16 +153,12 @@ export class Replicator {
         await direction.builtinLimits.waitForEarlierRequests(signal);
       }
       throwIfAborted(signal);
-      this.#startup = new Startup({
-        direction,
-        attempt,
-        onReconnect: ({ outageError }) => this.#loop?.onReconnect(outageError),
-      });
+      this.#startup = new Startup(direction, attempt);
       const parts = await this.#startup.run();
       throwIfAborted(signal);
       const onSecondPassError = (error: unknown) => void this.#failSecondPass(error, attempt);
-      this.#loop = new Loop({ ...parts, direction, attempt, events, onSecondPassError });
-      await this.#loop.run();
+      this.#reporter = new Reporter({ ...parts, direction, attempt, events, onSecondPassError });
+      await this.#reporter.run();
       attempt.end({ type: 'complete' });
     } catch (error) {
       await attempt.fail(error);
@@ -181,14 +177,14 @@ export class Replicator {
 
   /** Whether a live replication has reached the end of the feed in its latest attempt. */
   get #isCaughtUp(): boolean {
-    return isLive(this.#direction.context.options) && Boolean(this.#loop?.hasReachedEnd);
+    return isLive(this.#direction.context.options) && Boolean(this.#reporter?.hasReachedEnd);
   }
 
   // Restarts and retries
 
   /** Turns a restart into a failure if there have been too many. */
   #limitRestarts(end: AttemptEnd): AttemptEnd {
-    if (this.#loop?.hasProgressed || this.#loop?.hasPaused) this.#consecutiveRestarts = 0;
+    if (this.#reporter?.hasProgressed || this.#reporter?.hasPaused) this.#consecutiveRestarts = 0;
     if (end.type !== 'restart' || !end.cause.mayRecur) return end;
     const { failures } = this.#direction;
     const { cause: failure } = end.cause;
@@ -232,7 +228,7 @@ export class Replicator {
     group.letOtherDirectionStart();
     failures.stop();
     this.#consecutiveRestarts = 0;
-    this.#direction.sizerKey = {};
+    this.#direction.latestSince = undefined;
     log.warn('The replication has failed, and will retry', error);
     this.#events.reportRetry(error);
     if (this.#hasStopped) return;
@@ -251,7 +247,7 @@ export class Replicator {
   async #classifyError(thrown: unknown, attempt: Attempt): Promise<AttemptEnd> {
     const { log } = this.#direction.context;
     // A checkpoint would fail too, and `idb` may never say so. The next call would wait for it.
-    if (isStorageError(thrown) && !attempt.signal.aborted) this.#loop?.discardCheckpoint();
+    if (isStorageError(thrown) && !attempt.signal.aborted) this.#reporter?.discardCheckpoint();
     if (thrown instanceof RollbackError)
       await this.#handleRollback(thrown, attempt).catch(log.ignoreFailureOf('Recording a restore'));
     const error = await this.#recoverAndExplain(thrown);
@@ -270,7 +266,7 @@ export class Replicator {
     // Among many requests on a lossy link, one may be dropped several times in a row.
     const { failures } = this.#direction;
     const wasDropped = failures.isFailing && isNetworkError(failures.outageError);
-    return wasDropped && mayBeOutage(error) && Boolean(this.#loop?.hasProgressed);
+    return wasDropped && mayBeOutage(error) && Boolean(this.#reporter?.hasProgressed);
   }
 
   /** Returns the reason to restart if the next attempt will do more as PouchDB does. */
@@ -280,16 +276,20 @@ export class Replicator {
     // Other requests would not change the outcome of a local write.
     if (this.#attempt.step === 'writing' && !context.target.isRemote) return undefined;
     if (context.source.whyUnusable || context.target.whyUnusable) return 'routeChanged';
-    const isCatchingUp = this.#loop !== undefined && !this.#isCaughtUp;
-    const progress = { isCatchingUp, hasBacklog: this.#loop?.hasBacklog ?? false };
+    const isCatchingUp = this.#reporter !== undefined && !this.#isCaughtUp;
+    const isReadingPage = isCatchingUp && this.#attempt.step === 'reading';
+    const progress = {
+      isCatchingUp,
+      hasBacklog: isReadingPage || Boolean(this.#reporter?.hasBacklog),
+    };
     return builtinLimits.activateAfter(error, progress) ? 'builtinLimits' : undefined;
   }
 
   async #handleRollback(error: RollbackError, attempt: Attempt): Promise<void> {
-    const hooks = this.#hooksByAttempt.get(attempt);
-    if (!hooks || error === this.#lastRollback || !error.database.isRemote) return;
+    const events = this.#eventsByAttempt.get(attempt);
+    if (!events || error === this.#lastRollback || !error.database.isRemote) return;
     this.#lastRollback = error;
-    await this.#direction.handleRestore(hooks, { restartsOther: true });
+    await this.#direction.handleRestore(events, { restartsOther: true });
   }
 
   /** Reopens a local database that the error has closed, and returns the error to report. */

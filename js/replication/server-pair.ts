@@ -1,8 +1,8 @@
 // A local database and a server, which is what most replications connect.
+import { type Database, isRemote, type RemoteDatabase } from '../databases/database.ts';
 import { cacheServer } from '../databases/local/known-servers.ts';
 import type { LocalDatabase } from '../databases/local/local-database.ts';
-import { isLocal, type OpenDatabase, type OpenServer, serverOf } from '../databases/open.ts';
-import { isRemote } from '../databases/remote-database.ts';
+import { isLocal, serverOf } from '../databases/open.ts';
 
 export interface ServerId {
   id: string;
@@ -12,26 +12,26 @@ export interface ServerId {
 
 export class ServerPair {
   readonly local: LocalDatabase;
-  #remote: OpenServer;
+  #remote: RemoteDatabase;
   #serverId: Promise<ServerId> | undefined;
 
-  constructor(local: LocalDatabase, remote: OpenServer) {
+  constructor(local: LocalDatabase, remote: RemoteDatabase) {
     this.local = local;
     this.#remote = remote;
   }
 
   /** Returns `undefined` unless exactly one of the two databases is remote. */
-  static between(first: OpenDatabase, second: OpenDatabase): ServerPair | undefined {
+  static between(first: Database, second: Database): ServerPair | undefined {
     const [local, remote] = first.isRemote ? [second, first] : [first, second];
     return isLocal(local) && isRemote(remote) ? new ServerPair(local, remote) : undefined;
   }
 
   /** The server, on the route that the next attempt takes. */
-  get remote(): OpenServer {
+  get remote(): RemoteDatabase {
     return this.#remote;
   }
 
-  changeRoute(remote: OpenServer): void {
+  changeRoute(remote: RemoteDatabase): void {
     this.#remote = remote;
   }
 

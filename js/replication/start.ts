@@ -1,34 +1,32 @@
-// Starts an attempt: it identifies the databases, reads the checkpoints and starts the pipeline.
+// Starts an attempt: it identifies the databases, reads the checkpoints and starts the transfer.
 //
 // Done one after the other, these steps cost several round trips each time an app is opened. So the
-// first attempt guesses its starting point from the local checkpoint, and starts the pipeline at
+// first attempt guesses its starting point from the local checkpoint, and starts the transfer at
 // once. Nothing is written until the server's checkpoint has confirmed the guess. If the guess was
-// wrong, that pipeline is discarded. An attempt that an extension makes wait does not guess.
+// wrong, that transfer is discarded. An attempt that an extension makes wait does not guess.
 //
 // With a password, only one request is sent until it has succeeded. If possible, that is the feed.
 import { hasStatus, isLockout } from '../core/errors.ts';
+import { builtinReadSize } from '../core/options.ts';
 import { RestartRequiredError } from '../core/restarts.ts';
-import { FeedLogin, type Interruption } from '../databases/common/changes-reader.ts';
+import { FeedLogin } from '../databases/common/feed.ts';
 import type { Server } from '../databases/couch/server/server.ts';
 import { type CachedServer, loadCachedServer } from '../databases/local/known-servers.ts';
 import type { LocalDatabase } from '../databases/local/local-database.ts';
-import { serverOf } from '../databases/open.ts';
+import { isPlainRemote, serverOf } from '../databases/open.ts';
 import { queryChanges } from '../databases/pouch/pouch-source.ts';
 import { mayBeOutage } from '../http/error-classes.ts';
-import type { TransferContext } from '../pipeline/context.ts';
-import { minEchoesOf } from '../pipeline/diff-shortcuts.ts';
-import type { StartWait } from '../pipeline/hooks.ts';
-import { Pipeline } from '../pipeline/pipeline.ts';
-import { SkippedChanges } from '../pipeline/skipped-changes.ts';
-import { prepareQuorumCheck } from '../pipeline/transfer.ts';
-import { transferAhead } from '../pipeline/transfer-ahead.ts';
 import { startTimeout } from '../platform/timers.ts';
 import type { CheckpointDoc } from '../protocol/checkpoint.ts';
 import { isEmptyDatabase } from '../protocol/database-info.ts';
-import { RevisionSet } from '../protocol/revision-set.ts';
+import type { RevisionSet } from '../protocol/revision-set.ts';
 import { scopeOf, UNFILTERED_SCOPE } from '../protocol/scope.ts';
 import { formatSeq } from '../protocol/sequences.ts';
-import type { Change, Seq } from '../protocol/types.ts';
+import type { Seq } from '../protocol/types.ts';
+import type { First } from '../public-types.ts';
+import { startTransfer } from '../transfer/transfer.ts';
+import type { Transfer, TransferContext } from '../transfer/types.ts';
+import { prepareQuorumCheck } from '../transfer/write.ts';
 import {
   awaitLater,
   createChildController,
@@ -44,7 +42,8 @@ import {
 } from './checkpoints/checkpointer.ts';
 import { OutageGuard } from './checkpoints/outage-guard.ts';
 import type { Direction } from './direction.ts';
-import type { LoopParts } from './loop.ts';
+import { transferFirst } from './first.ts';
+import type { StartedAttempt } from './reporter.ts';
 
 /** If the local database takes longer to open, a login with `GET /db` makes use of that time. */
 const MAX_GUESS_WAIT_MS = 300;
@@ -52,15 +51,8 @@ const MAX_GUESS_WAIT_MS = 300;
 /** A new device may have indexes, settings and a few notes before its first pull. */
 const MAX_NEW_DEVICE_CHANGES = 20;
 
-export interface StartupOptions {
-  direction: Direction;
-  attempt: Attempt;
-  /** See `FeedControls`. */
-  onReconnect: (interruption: Interruption) => void;
-}
-
-/** Where a pipeline starts, and what is known about the target. */
-interface PipelineStart {
+/** Where a transfer starts, and what is known about the target. */
+interface TransferStart {
   since: Seq;
   isTargetEmpty: boolean;
   /** The few documents of a new device. */
@@ -69,7 +61,7 @@ interface PipelineStart {
   hasRunBefore: boolean;
 }
 
-interface Guess extends PipelineStart {
+interface Guess extends TransferStart {
   /** Set if the server was reached in an earlier session. */
   knownServer?: CachedServer & { replicationId: string };
 }
@@ -79,9 +71,9 @@ interface Checkpoints {
   startingPoint: StartingPoint;
 }
 
-interface RunningPipeline {
-  start: PipelineStart;
-  pipeline: Pipeline;
+interface RunningTransfer {
+  start: TransferStart;
+  transfer: Transfer;
   controller: AbortController;
   /** Set if its first request was the login. */
   login: FeedLogin | undefined;
@@ -89,34 +81,33 @@ interface RunningPipeline {
 
 export class Startup {
   readonly #attempt: Attempt;
-  readonly #onReconnect: StartupOptions['onReconnect'];
+
   readonly #direction: Direction;
   readonly #context: TransferContext;
   readonly #guard: OutageGuard;
-  /** Only the pipeline that the attempt uses adds any. */
-  readonly #skipped = new SkippedChanges();
-  /** The pipeline that was started from a guess. */
-  #speculative: RunningPipeline | undefined;
+
+  /** The transfer that was started from a guess. */
+  #speculative: RunningTransfer | undefined;
   #writtenAhead: Promise<RevisionSet> | undefined;
   readonly #confirmedSince = createDeferred<Seq>();
-  /** The pipeline that the attempt uses, once that is decided. */
-  #running: RunningPipeline | undefined;
+  /** The transfer that the attempt uses, once that is decided. */
+  #running: RunningTransfer | undefined;
   #replicationId: string | undefined;
-  #startWait: StartWait | undefined;
-  #pullCheck: Promise<void> | undefined;
+  /** Set if an extension makes the attempt wait. With true, the checkpoints are read again. */
+  #startWait: Promise<boolean> | undefined;
 
-  constructor({ direction, attempt, onReconnect }: StartupOptions) {
+  constructor(direction: Direction, attempt: Attempt) {
     this.#attempt = attempt;
-    this.#onReconnect = onReconnect;
+
     this.#direction = direction;
     this.#context = direction.context;
     this.#guard = new OutageGuard(direction.failures);
   }
 
   /** @throws if a database fails, or the signal aborts. */
-  async run(): Promise<LoopParts> {
+  async run(): Promise<StartedAttempt> {
     const { group, activeTask, isPush, feedDeferral } = this.#direction;
-    const { hooks, log, stats } = this.#context;
+    const { events, log, stats } = this.#context;
     const { signal } = this.#attempt;
     await group.waitForTurn();
     const guessing = awaitLater(this.#prepareLocally());
@@ -134,20 +125,19 @@ export class Startup {
 
     throwIfAborted(signal);
     const { since, sharesSession } = startingPoint;
-    await hooks.run((each) => each.afterStart?.({ checkpointSeq: since }));
+    await events.emit({ type: 'started', checkpointSeq: since });
     throwIfAborted(signal);
     this.#confirmedSince.resolve(since);
     const continuesEarlierCall = since !== 0 && stats.docsWritten === 0;
     if (!isPush && continuesEarlierCall) feedDeferral?.end();
     this.#running =
-      confirmed ?? this.#replacePipeline({ since, isTargetEmpty, hasRunBefore: sharesSession });
+      confirmed ?? this.#replaceTransfer({ since, isTargetEmpty, hasRunBefore: sharesSession });
     log.debug(`The attempt starts at sequence ${formatSeq(since)}`);
     activeTask.start(since);
-    const { pipeline } = this.#running;
+    const { transfer } = this.#running;
     return {
       checkpointSeq: since,
-      pipeline,
-      skipped: this.#skipped,
+      transfer,
       checkpointer,
       guard: this.#guard,
     };
@@ -166,12 +156,10 @@ export class Startup {
 
   /** Opening the local database can take as long as a round trip. */
   async #prepareLocally(): Promise<Guess | undefined> {
-    const waits = await this.#context.hooks.run((each) => each.beforeStart?.());
-    const finishing = waits.flatMap((wait) => wait?.finished ?? []);
-    if (finishing.length > 0) {
-      const finished = Promise.all(finishing).then((results) => results.includes(true));
-      this.#startWait = { finished: awaitLater(finished) };
-    }
+    const waits: Promise<boolean>[] = [];
+    await this.#context.events.emit({ type: 'preparing', waits });
+    if (waits.length > 0)
+      this.#startWait = awaitLater(Promise.all(waits).then((results) => results.includes(true)));
     return this.#guessStart();
   }
 
@@ -230,7 +218,7 @@ export class Startup {
     const start = { since: 0, isTargetEmpty: false, hasRunBefore: false };
     // An empty database has nothing to push. Starting later would mean reading all that the pull writes.
     if (pair && (await source.isEmpty())) return start;
-    const info = source.needsSequentialRequests ? undefined : serverOf(target)?.infoCache.latest;
+    const info = isPlainRemote(source) ? undefined : serverOf(target)?.infoCache.latest;
     return info && isEmptyDatabase(info) ? { ...start, isTargetEmpty: true } : undefined;
   }
 
@@ -241,20 +229,19 @@ export class Startup {
 
   #startSpeculatively(guess: Guess | undefined): void {
     if (!guess || this.#speculative) return;
-    const { source } = this.#context;
     throwIfAborted(this.#attempt.signal);
-    this.#speculative = this.#startPipeline(guess);
-    if (guess.knownServer?.isCouch) source.prepareReads?.();
+    this.#speculative = this.#startTransfer(guess);
+    if (guess.knownServer?.isCouch) serverOf(this.#context.source)?.prepareReads();
   }
 
-  /** Returns the speculative pipeline if the checkpoints agree with its guess. */
+  /** Returns the speculative transfer if the checkpoints agree with its guess. */
   #confirmGuess(
     guess: Guess | undefined,
     { since, sharesSession }: StartingPoint,
-  ): RunningPipeline | undefined {
+  ): RunningTransfer | undefined {
     const speculative = this.#speculative;
-    if (!speculative || speculative.pipeline.hasFailed || this.#guard.isInDoubt) return undefined;
-    // The database may have been deleted, and then the pipeline's first requests get a 404.
+    if (!speculative || speculative.transfer.hasFailed || this.#guard.isInDoubt) return undefined;
+    // The database may have been deleted, and then the transfer's first requests get a 404.
     if (guess?.knownServer && !sharesSession) return undefined;
     const isCorrect =
       speculative.start.since === since && speculative.start.hasRunBefore === sharesSession;
@@ -264,7 +251,7 @@ export class Startup {
   // Connecting
 
   /**
-   * Sends the first requests, including those of the speculative pipeline, and returns the
+   * Sends the first requests, including those of the speculative transfer, and returns the
    * replication ID to read the checkpoints with. For a known server that is the cached ID, and
    * `actualId` resolves once the server has identified itself.
    */
@@ -278,7 +265,7 @@ export class Startup {
       return { replicationId: guess.knownServer.replicationId, actualId: this.#identify() };
     }
 
-    // This comes first, because the feed reader learns the server's type from the same response.
+    // This comes first, because the feed learns the server's type from the same response.
     const databasesExist = awaitLater(this.#ensureDatabasesExist());
     this.#startSpeculatively(guess);
     // There may be a password that the plugin cannot see, and on a new device a typo is likely. So
@@ -314,17 +301,17 @@ export class Startup {
     const { options, source } = this.#context;
     // A filter may delay the response for minutes, and documents ahead of the feed have own requests.
     const isFiltered = scopeOf(options) !== UNFILTERED_SCOPE || source.hasCustomFeed;
-    if (!this.#mayGuess || isFiltered || this.#writesAhead) return undefined;
+    if (!this.#mayGuess || isFiltered || this.#first) return undefined;
     return this.#direction.isPush
       ? this.#guessFirstPush()
       : resolveWithin(guessing, MAX_GUESS_WAIT_MS, this.#attempt.signal);
   }
 
-  /** Starts the speculative pipeline. If its first request fails, PouchDB's login follows. */
+  /** Starts the speculative transfer. If its first request fails, PouchDB's login follows. */
   async #logInWithFeed(source: Server, start: Guess): Promise<void> {
     const { signal } = this.#attempt;
     const login = new FeedLogin(signal);
-    const running = this.#startPipeline(start, login);
+    const running = this.#startTransfer(start, login);
     // If the feed is stuck, the push should get the next turn in the lockout guard, after the timeout.
     const letPushStart = () => this.#direction.group.letOtherDirectionStart();
     const timer = startTimeout(letPushStart, source.liveness.stallTimeoutMs / 2);
@@ -372,20 +359,23 @@ export class Startup {
   /** Reads the checkpoints, and waits if an extension has asked for that. */
   async #findStart(replicationId: string, actualId: Promise<string>): Promise<Checkpoints> {
     const { isPush, pulled } = this.#direction;
-    if (isPush) void this.#checkPull();
-    else if (pulled) pulled.checkpointId = replicationId;
+    const pullCheck = isPush ? this.#checkPull() : undefined;
+    if (!isPush && pulled) pulled.checkpointId = replicationId;
     const checkpoints = await this.#readCheckpoints(replicationId, actualId);
-    const haveAdvanced = await this.#startWait?.finished;
+    await pullCheck;
+    const haveAdvanced = await this.#startWait;
     return haveAdvanced ? this.#readCheckpoints(replicationId, actualId) : checkpoints;
   }
 
-  /** Compares the checkpoints of an earlier pull, once, if edits could pass its revisions. */
-  #checkPull(): Promise<void> {
+  /** Compares the checkpoints of an earlier pull, if edits could pass its revisions. Never rejects. */
+  async #checkPull(): Promise<void> {
     const { pair, pulled } = this.#direction;
-    const minEchoes = this.#attempt.isRetry ? Infinity : minEchoesOf(this.#context.options);
-    this.#pullCheck ??=
-      pair && pulled && pulled.size >= minEchoes ? pulled.clearIfRestored(pair) : Promise.resolve();
-    return this.#pullCheck;
+    // The engine skips no fewer, and none in a retry.
+    const minEchoes = builtinReadSize(this.#context.options.batch_size) / 2;
+    if (!pair || !pulled || pulled.size < minEchoes || this.#attempt.isRetry || !this.#server)
+      return;
+    await pulled.clearIfRestored(pair);
+    if (pulled.size === 0) this.#discardGuess();
   }
 
   #createCheckpointer(replicationId: string): Checkpointer {
@@ -404,7 +394,7 @@ export class Startup {
       guard: this.#guard,
       outageProbe,
       failures,
-      isPrompt: this.#attempt.isRetry,
+
       ownCheckpoint,
       prepareQuorumCheck: () => prepareQuorumCheck(this.#context),
       onError: (error) => this.#onCheckpointError(error),
@@ -417,7 +407,8 @@ export class Startup {
     // The documents that are on their way are valid either way, and would be downloaded again.
     const isInDoubt =
       error instanceof RestartRequiredError && error.restartReason === 'interrupted';
-    if (isInDoubt && this.#running) this.#running.pipeline.stopReading(error);
+    const transfer = this.#running?.transfer;
+    if (isInDoubt && transfer?.checkGuard) transfer.checkGuard();
     else void this.#attempt.fail(error);
   }
 
@@ -454,79 +445,80 @@ export class Startup {
     const { isPush } = this.#direction;
     if (!(isPush ? isSourceAhead : isTargetAhead)) return;
     // If both directions restarted the other, they could keep doing so.
-    await this.#direction.handleRestore(this.#context.hooks, { restartsOther: !isPush });
+    await this.#direction.handleRestore(this.#context.events, { restartsOther: !isPush });
   }
 
-  // The pipeline
+  // The transfer
 
   async #isTargetEmpty(): Promise<boolean> {
     const { target, stats } = this.#context;
     if (this.#speculative) return this.#speculative.start.isTargetEmpty;
+    // The plain loop would not make up for the round trip.
+    if (isPlainRemote(target)) return false;
     // A server's information is cached, so it is out of date once anybody has written documents.
     return stats.docsWritten === 0 && !this.#startWait && target.isEmpty();
   }
 
-  #replacePipeline(start: PipelineStart): RunningPipeline {
+  #replaceTransfer(start: TransferStart): RunningTransfer {
     if (this.#speculative) {
       this.#context.log.debug('The guess was not confirmed; reading the feed again');
       this.#speculative.controller.abort();
     }
-    return this.#startPipeline(start);
+    return this.#startTransfer(start);
   }
 
-  #startPipeline(start: PipelineStart, login?: FeedLogin): RunningPipeline {
-    const { since, isTargetEmpty, targetIds, hasRunBefore } = start;
-    const { stages, isPush, pulled, isCareful, sizerKey } = this.#direction;
+  #startTransfer(start: TransferStart, login?: FeedLogin): RunningTransfer {
+    const { since, ...hints } = start;
+    const direction = this.#direction;
+    const { isPush, pulled, latestSince, group } = direction;
     const context = this.#context;
-    if (since === 0 && this.#writesAhead)
-      this.#writtenAhead ??= awaitLater(this.#writeAhead(start));
-    const controller = createChildController(this.#attempt.signal);
+    const { isRetry, signal } = this.#attempt;
+    if (since === 0) this.#writtenAhead ??= this.#writeFirst(start);
+    const controller = createChildController(signal);
+    const predecessor = formatSeq(since) === formatSeq(latestSince ?? 0) ? 'stuck' : 'advanced';
+    direction.latestSince = since;
     this.#guard.start();
-    const pipeline = new Pipeline({
+    const transfer = startTransfer({
       context,
-      stages,
+      task: 'replicate',
       since,
-      hints: {
-        isTargetEmpty,
-        targetIds,
-        hasRunBefore,
-        isRetry: this.#attempt.isRetry,
-        pulls: isPush ? pulled : undefined,
-        checkPulls: () => this.#checkPull(),
-        writtenAhead: this.#writtenAhead,
-      },
-      skipped: this.#skipped,
-      isCareful,
-      feed: {
-        deferral: isPush && since === 0 ? this.#direction.feedDeferral : undefined,
-        onReconnect: this.#onReconnect,
-        sizerKey,
-        login,
-      },
-      checkFeed: () => this.#guard.check(),
-      onPrefetch: login && (() => this.#direction.group.letOtherDirectionStart()),
+      hints: { ...hints, isRetry, pulls: isPush ? pulled : undefined },
+      feed: { deferral: isPush && since === 0 ? direction.feedDeferral : undefined, login },
+      care: direction.care,
+      predecessor: latestSince === undefined ? 'none' : predecessor,
+      guard: this.#guard,
+      writtenAhead: this.#writtenAhead,
+      skipsFiles: context.pluginOptions.filesLast,
+      onPrefetch: login && (() => group.letOtherDirectionStart()),
       signal: controller.signal,
     });
-    return { start, pipeline, controller, login };
+    return { start, transfer, controller, login };
   }
 
-  /** Whether an extension writes documents ahead of a feed that starts at 0. */
-  get #writesAhead(): boolean {
-    return this.#context.hooks.has('beforeFeed');
+  /** The `first` option, if it applies to a feed that starts at 0. */
+  get #first(): First | undefined {
+    const { source, target, pluginOptions } = this.#context;
+    const isPull = source.isRemote && !target.isRemote;
+    return isPull && !this.#direction.hasEmittedFirst ? pluginOptions.first : undefined;
   }
 
-  async #writeAhead({ isTargetEmpty }: PipelineStart): Promise<RevisionSet> {
-    const { stages } = this.#direction;
-    const written = new RevisionSet();
-    const transfer = async (changes: Change[]) => {
-      // Other documents may come from an earlier pull.
-      if (!isTargetEmpty && (await this.#confirmedSince.promise) !== 0) return undefined;
-      const stored = await transferAhead(this.#context, stages, changes, this.#attempt.signal);
-      for (const revision of stored) written.add(revision);
-      return stored;
-    };
-    await this.#context.hooks.run((each) => each.beforeFeed?.(transfer));
-    return written;
+  #writeFirst({ isTargetEmpty }: TransferStart): Promise<RevisionSet> | undefined {
+    const direction = this.#direction;
+    const first = this.#first;
+    return (
+      first &&
+      transferFirst({
+        context: this.#context,
+        first,
+        // Other documents may come from an earlier pull.
+        mayWrite: async () => isTargetEmpty || (await this.#confirmedSince.promise) === 0,
+        onStored(ids) {
+          direction.hasEmittedFirst = true;
+          for (const emitter of direction.emitters) emitter.emit('first', { ids });
+        },
+        signal: this.#attempt.signal,
+      })
+    );
   }
 }
 

@@ -1,8 +1,6 @@
 //! Estimates the download bandwidth of all connections together, and that of a single one.
 
-use std::time::Duration;
-
-use crate::time::{Rate, Timestamp};
+use crate::time::{Duration, Rate, Timestamp};
 
 /// Receiving time after which a sample is complete. It averages out the timing of single chunks.
 const SAMPLE_DURATION: Duration = Duration::from_millis(250);

@@ -1,10 +1,8 @@
 //! How recent failures of one kind of request limit the next ones. The number of requests in flight
 //! follows additive increase and multiplicative decrease (AIMD).
 
-use std::time::Duration;
-
-use crate::config::BUILTIN_BATCH_SIZE;
-use crate::time::Timestamp;
+use crate::settings::BUILTIN_BATCH_SIZE;
+use crate::time::{Duration, Timestamp};
 
 /// The window after the first failure.
 const REDUCED_WINDOW: f64 = 2.0;

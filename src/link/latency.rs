@@ -3,7 +3,7 @@
 //! That wait consists of the upload of the request, the round trip and the server's work. The
 //! downlink is idle for all of it, unless other responses are arriving.
 
-use std::time::Duration;
+use crate::time::Duration;
 
 /// A request should take this many times the latency, so that most of its time is spent on data.
 const LATENCIES_PER_REQUEST: u32 = 3;

@@ -1,13 +1,10 @@
 //! Remembers which methods a server does not support, so that not every request has to find out.
 //! A failure may have another cause, but avoiding a method only costs time.
 //!
-//! This only covers each [`Method`] that has a fallback. The host remembers the optimizations that
-//! it chooses itself, such as large feed pages, in `js/databases/couch/server/capabilities.ts`.
-
-use std::time::Duration;
+//! This only covers each [`Method`] that has a fallback.
 
 use crate::request::Method;
-use crate::time::Timestamp;
+use crate::time::{Duration, Timestamp};
 
 /// How long a rejected method is avoided. The server may be upgraded, or a proxy reconfigured.
 const REJECTED_DURATION: Duration = Duration::from_secs(10 * 60);

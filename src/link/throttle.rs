@@ -1,11 +1,9 @@
 //! Pauses and paces the requests of one direction if the server throttles one of them, or is down.
 
-use std::time::Duration;
-
 use crate::retry_policy::{MAX_RETRY_DELAY, ThrottleCause};
-use crate::time::{Timestamp, scale};
+use crate::time::{Duration, Timestamp};
 
-/// The pause after a throttled response without `Retry-After`. Its own job backs off for longer.
+/// The pause after a throttled response without `Retry-After`. Its own lane backs off for longer.
 const DEFAULT_PAUSE: Duration = Duration::from_millis(250);
 
 /// Pacing ends once the time between requests is below this.
@@ -68,7 +66,7 @@ impl Throttle {
     /// Records a successful request, which relaxes the pacing.
     pub(crate) fn on_success(&mut self) {
         if let Some(pacing) = &mut self.pacing {
-            pacing.interval = scale(pacing.interval, pacing.decay);
+            pacing.interval = pacing.interval.mul_f64(pacing.decay);
         }
         self.pacing
             .take_if(|pacing| pacing.interval < MIN_REQUEST_INTERVAL);

@@ -4,10 +4,8 @@
 //! The latency is at least a round trip, and a rate limit or a slow disk adds to it. One slow
 //! request does not show whether the latency or the rate is the cause. Two of different sizes do.
 
-use std::time::Duration;
-
 use super::latency::target_duration_for;
-use crate::time::{Rate, Timestamp, scale};
+use crate::time::{Duration, Rate, Timestamp};
 
 /// The duration of a request up to this size is all latency.
 pub(super) const MIN_BYTES: u64 = 4_000;
@@ -136,7 +134,7 @@ impl UplinkEstimator {
         let transfer = sample
             .duration
             .saturating_sub(self.latency)
-            .max(scale(sample.duration, MIN_TRANSFER_SHARE))
+            .max(sample.duration.mul_f64(MIN_TRANSFER_SHARE))
             .max(Duration::from_millis(1));
         let rate = Rate::of_transfer(sample.bytes.max(1), transfer);
         // A quick request may be mostly latency, so it cannot show that the link is slower.
@@ -164,10 +162,16 @@ fn latency_of(first: UploadSample, second: UploadSample) -> Option<Duration> {
         return None;
     }
     let size_difference = (large.bytes - small.bytes) as f64;
-    let latency = scale(small.duration, large.bytes as f64 / size_difference)
-        .saturating_sub(scale(large.duration, small.bytes as f64 / size_difference));
+    let latency = small
+        .duration
+        .mul_f64(large.bytes as f64 / size_difference)
+        .saturating_sub(large.duration.mul_f64(small.bytes as f64 / size_difference));
     // If the smaller request took much longer, the link has changed in between.
-    let is_plausible = latency <= scale(small.duration.min(large.duration), MAX_LATENCY_VARIATION);
+    let is_plausible = latency
+        <= small
+            .duration
+            .min(large.duration)
+            .mul_f64(MAX_LATENCY_VARIATION);
     Some(if is_plausible {
         latency
     } else {

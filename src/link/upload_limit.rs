@@ -1,10 +1,8 @@
 //! Remembers the size of request bodies that a server is believed to accept.
 
-use std::time::Duration;
-
 use super::uplink::MIN_BYTES;
 use crate::retry_policy::FAILURE_MEMORY;
-use crate::time::Timestamp;
+use crate::time::{Duration, Timestamp};
 
 /// nginx rejects bodies above 1 MB by default (`client_max_body_size`).
 pub(super) const SAFE_BYTES: u64 = 1_000_000;

@@ -4,12 +4,10 @@
 //! Short requests lose little if a link breaks, and stay far from a gateway's timeout if it becomes
 //! slower. But the uplink is idle during each latency, so requests must be long in comparison.
 
-use std::time::Duration;
-
 use super::uplink::{MIN_BYTES, UplinkEstimator, UploadSample};
 use super::upload_limit::{SAFE_BYTES, UploadLimit};
-use crate::config::BUILTIN_BATCH_SIZE;
-use crate::time::{Timestamp, scale};
+use crate::settings::BUILTIN_BATCH_SIZE;
+use crate::time::{Duration, Timestamp};
 
 /// The size until the rate is known. A slow uplink completes it before the timeout.
 const INITIAL_BYTES: u64 = 300_000;
@@ -86,8 +84,11 @@ impl UploadSizer {
     /// Only a request with no more documents than one of PouchDB may exceed [`SAFE_BYTES`].
     fn target_bytes(&self, item_count: usize) -> u64 {
         let usual = self.uplink.target_duration();
-        let long =
-            scale(self.uplink.latency(), LATENCIES_PER_LONG_REQUEST).min(MAX_TRANSFER_DURATION);
+        let long = self
+            .uplink
+            .latency()
+            .mul_f64(LATENCIES_PER_LONG_REQUEST)
+            .min(MAX_TRANSFER_DURATION);
         let allowed = match item_count {
             count if count <= MAX_LONG_REQUEST_ITEMS => long,
             count if count <= BUILTIN_BATCH_SIZE => long.min(usual),

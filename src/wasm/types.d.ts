@@ -1,32 +1,86 @@
-// The data that crosses the boundary between JavaScript and the engine. wasm-bindgen copies this
-// file into pkg/engine.d.ts, next to the methods that src/wasm/host.rs declares.
+// The data that leaves the engine, and the names that enter it. wasm-bindgen copies this file into
+// pkg/engine.d.ts, next to the objects that src/wasm/host.rs declares.
 
-/** What the items of a job are, with their own settings. `Kind` in src/config.rs documents them. */
-export type JobKind =
-  | { kind: 'diff' }
-  | ({ kind: 'read' } & JobPriority & DownloadLimits & ReadSettings)
-  | ({ kind: 'attachment' } & JobPriority & DownloadLimits)
-  | ({ kind: 'write' } & JobPriority)
-  | { kind: 'postOnce' }
-  | { kind: 'single' };
+// src/messages.rs documents these.
 
-/** An endpoint with its parameters. `Method` in src/request.rs documents them. */
+export type PassId = 'first' | 'second';
+
+export type Report =
+  | 'done'
+  | 'failed'
+  | 'unstaged'
+  | 'edited'
+  | 'largeFile'
+  | 'unreadable'
+  | 'withheld'
+  | 'dropsFiles'
+  | 'takesAway'
+  | 'denied'
+  | 'atFault';
+
+export type Cause =
+  | { type: 'document' | 'request'; item: number }
+  | { type: 'step'; pass: PassId }
+  | { type: 'feed' | 'outage' };
+
+export type Instruction =
+  | { type: 'readChanges'; page: PagePlan }
+  | { type: 'describe'; docCount: number }
+  | { type: 'send'; pass: PassId; request: RequestPlan }
+  | { type: 'cutOff'; id: number }
+  | { type: 'probe'; side: Side }
+  | { type: 'avoid'; method: RequestMethod }
+  | {
+      type: 'beginBatch';
+      pass: PassId;
+      rows: number[];
+      echoes: number[];
+      lastRow: number | undefined;
+      isEnd: boolean;
+    }
+  | { type: 'reportDiff'; pass: PassId; comparedCount: number }
+  | { type: 'refresh'; pass: PassId; positions: number[]; skipsFiles: boolean }
+  | { type: 'lookUp'; pass: PassId; positions: number[] }
+  | { type: 'skip'; pass: PassId; positions: number[] }
+  | { type: 'write'; pass: PassId; positions: number[]; laterCount: number; coversBatch: boolean }
+  | { type: 'endUpload'; pass: PassId; cause: Cause | undefined }
+  | {
+      type: 'finishBatch';
+      pass: PassId;
+      unsettled: number[];
+      cause: Cause | undefined;
+      awaitsQuery: boolean;
+    }
+  | { type: 'checkpoint'; pass: PassId; batchCount: number; isAwaited: boolean }
+  | { type: 'beginRound' }
+  | { type: 'saveCheckpoint' }
+  | { type: 'checkSource' }
+  | { type: 'idle' }
+  | { type: 'abandonSecondPass'; cause: Cause }
+  | { type: 'end'; cause: Cause | undefined };
+
+// src/request.rs documents these.
+
+export type Side = 'source' | 'target';
+
 export type RequestMethod =
+  | 'assumeAbsent'
+  | 'assumeEdits'
   | 'diff'
+  | 'localRead'
+  | 'localAttachments'
   | 'readOneReplica'
   | 'readLatest'
   | 'readSingle'
   | 'multipartAttachments'
   | 'inlineAttachments'
   | 'attachment'
-  | 'write'
-  | 'postOnce'
-  | 'single';
+  | 'write';
 
-/** The purpose of a read that the host needs. `Lookup` in src/request.rs documents them. */
 export type Lookup = 'preflight' | 'uploadBases' | 'attachmentEncodings' | 'attachmentData';
 
-/** A request that the engine has planned. `Request` in src/request.rs documents it. */
+export type Outcome = 'done' | 'lacking' | 'missing' | 'omitted' | 'error' | HostStubs;
+
 export interface RequestPlan {
   id: number;
   method: RequestMethod;
@@ -38,6 +92,16 @@ export interface RequestPlan {
   maxResponseBytes: number | undefined;
 }
 
+export interface PagePlan {
+  kind: 'page' | 'builtinPage' | 'largePage' | 'repeatedStart' | 'longPoll' | 'poll';
+  limit: number;
+  seqInterval: number | undefined;
+  maxBytes: number | undefined;
+  timeoutMs: number;
+  serverTimeoutMs: number | undefined;
+  hasUncoveredChanges: boolean;
+}
+
 /** The headers of an attachment in a multipart response. */
 export interface PartHeaders {
   filename: string | undefined;
@@ -45,13 +109,3 @@ export interface PartHeaders {
   /** In bytes, before decoding. */
   contentLength: number | undefined;
 }
-
-/** Sends a GET or POST with `scope.fetch`, and includes the user's cookies. Other methods reject. */
-export type EngineFetch = (
-  scope: typeof globalThis,
-  url: string,
-  method: string,
-  headers: Headers,
-  body: BodyInit | undefined,
-  signal: AbortSignal,
-) => Promise<Response>;

@@ -1,23 +1,17 @@
-//! Tests of when the planner delivers items, and of the limit on buffered bytes.
+//! Tests of when downloads are written, and of the limit on buffered bytes.
 
-use pouchdb_fast_sync::config::{DownloadLimits, JobConfig, Kind, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass;
-use pouchdb_fast_sync::request::{Method, Outcome};
+use pouchdb_fast_sync::request::Outcome;
 
-use crate::support::{Harness, read_config, read_settings, sizes_of, stubs, with_stubs};
+use crate::support::{Harness, Kind, Setup, setup, sizes_of, stubs, with_stubs};
 
 const PHOTO_BYTES: u64 = 2_000_000;
 
-fn with_buffer(max_buffer_bytes: u64) -> JobConfig {
-    let limits = DownloadLimits {
-        max_buffer_bytes,
-        connections: 100,
-        ..DownloadLimits::default()
-    };
-    JobConfig::new(Kind::Read(ReadSettings {
-        limits,
-        ..read_settings()
-    }))
+fn with_buffer(max_buffer_bytes: u64) -> Setup {
+    setup(Kind::Read, |setup| {
+        setup.settings.limits.max_buffer_bytes = max_buffer_bytes;
+        setup.settings.limits.connections = 100;
+    })
 }
 
 #[test]
@@ -25,29 +19,33 @@ fn delivers_the_first_revisions_while_later_ones_are_in_flight() {
     let mut harness = Harness::reading(600);
     let requests = harness.poll_requests();
     harness.respond(&requests[1]);
-    assert_eq!(harness.poll_delivery(600, false), None);
+    assert_eq!(harness.poll_write(), None);
     harness.respond(&requests[0]);
-    assert_eq!(harness.poll_delivery(600, true), None);
-    assert_eq!(
-        harness.poll_delivery(600, false),
-        Some(requests[2].items[0])
-    );
+    assert_eq!(harness.poll_write(), Some(requests[2].items[0] as usize));
 }
 
 #[test]
-fn delivers_full_batches_when_waiting_for_all_revisions() {
-    let mut harness = Harness::reading(600);
-    harness.serve_with(Harness::respond);
-    assert_eq!(harness.poll_delivery(500, true), Some(500));
-    assert_eq!(harness.poll_delivery(500, true), Some(100));
+fn waits_for_the_whole_batch_if_each_write_is_a_round_trip() {
+    let mut harness = Harness::new(
+        setup(Kind::Read, |setup| setup.settings.is_target_local = false),
+        300,
+    );
+    let requests = harness.poll_requests();
+    let (last, others) = requests.split_last().unwrap();
+    for request in others {
+        harness.respond(request);
+    }
+    assert_eq!(harness.poll_write(), None);
+    harness.respond(last);
+    assert_eq!(harness.poll_write(), Some(300));
 }
 
 #[test]
 fn delivers_a_photo_without_waiting_for_the_next() {
-    let mut harness = with_stubs(read_config(), 3, &stubs(1, PHOTO_BYTES));
+    let mut harness = with_stubs(Kind::Read, 3, &stubs(1, PHOTO_BYTES));
     let requests = harness.poll_requests();
     harness.respond(&requests[0]);
-    assert_eq!(harness.poll_delivery(3, false), Some(1));
+    assert_eq!(harness.poll_write(), Some(1));
 }
 
 #[test]
@@ -62,18 +60,19 @@ fn counts_a_delivery_toward_the_buffer_until_it_is_written() {
     let config = with_buffer(PHOTO_BYTES * 25 / 2);
     let mut harness = with_stubs(config, 30, &stubs(1, PHOTO_BYTES));
     harness.serve_with(Harness::respond);
-    let count = harness.poll_delivery(30, true).unwrap();
+    let count = harness.poll_write().unwrap();
     assert_eq!(harness.poll_requests(), []);
-    harness.poll_delivery(1, true);
-    assert_eq!(harness.poll_requests().len(), count as usize);
+    harness.poll_write();
+    assert_eq!(harness.poll_requests().len(), count);
 }
 
 #[test]
 fn fetches_an_item_larger_than_the_buffer_when_it_is_first_in_the_queue() {
     let mut harness = with_stubs(with_buffer(PHOTO_BYTES / 2), 3, &stubs(1, PHOTO_BYTES));
     for _ in 0..3 {
-        assert_eq!(harness.serve_with(Harness::respond).len(), 1);
-        harness.expect_delivery(1, &[]);
+        let request = harness.expect_one_request();
+        harness.respond(&request);
+        assert_eq!(harness.poll_write(), Some(1));
     }
 }
 
@@ -107,18 +106,18 @@ fn retries_the_first_revisions_as_a_batch_when_later_ones_fill_the_buffer() {
 }
 
 #[test]
-fn requests_no_more_documents_at_once_than_the_app_allows() {
-    let config = JobConfig::new(Kind::Read(ReadSettings {
-        max_docs: Some(7),
-        ..read_settings()
-    }));
-    for outcome in [Outcome::Done, Outcome::Stubs(stubs(1, 2_000))] {
-        let mut harness = Harness::new(config, 600);
-        let requests = harness.serve_with(|harness, request| match request.method {
-            Method::ReadOneReplica => harness.respond_with(request, |_| outcome.clone()),
-            _ => harness.respond(request),
+fn a_failed_download_does_not_wait_for_the_rest_of_its_batch() {
+    for refusal in [None, Some(ErrorClass::Rejected)] {
+        let mut harness = Harness::new(
+            setup(Kind::Read, |setup| setup.settings.is_target_local = false),
+            2,
+        );
+        // The second document never arrives.
+        harness.serve_with(|harness, request| match refusal {
+            _ if !request.items.contains(&0) => {}
+            Some(class) => harness.fail(request, class),
+            None => harness.respond_with(request, |_| Outcome::Error),
         });
-        assert_eq!(sizes_of(&requests).into_iter().max(), Some(7));
-        harness.expect_delivery(600, &[]);
+        harness.expect_blamed(0);
     }
 }

@@ -1,11 +1,14 @@
-//! Example-based tests of the planner, one behavior per test. Invariants that must hold for every
-//! run are tested in `tests/simulation`.
+//! Example-based tests of an attempt's requests, one behavior per test. What must hold for every
+//! replication is tested in `tests/simulation`.
 
 mod delivery;
+mod download_size;
 mod failures;
 mod order;
+mod priority;
 mod queries;
 mod recovery;
+mod resume;
 mod scheduling;
 mod single_requests;
 mod support;

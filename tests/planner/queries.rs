@@ -1,23 +1,19 @@
 //! The parameters of `_bulk_get`.
 
-use pouchdb_fast_sync::config::{JobConfig, Kind, Priority, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::request::{Lookup, Outcome, Request};
 
-use crate::support::{Harness, read_config, read_settings, stubs, with_stubs};
+use crate::support::{Harness, Kind, Setup, setup, stubs, with_stubs};
 
-fn other_server() -> JobConfig {
-    JobConfig::new(Kind::Read(ReadSettings {
-        is_couchdb: false,
-        ..read_settings()
-    }))
+fn other_server() -> Setup {
+    setup(Kind::Read, |setup| setup.traits.is_couchdb = false)
 }
 
 /// Returns the paths that are tried, in order, if the server supports no `_bulk_get`.
 fn fallback_paths(mut harness: Harness) -> Vec<String> {
     let is_bulk_get = |request: &Request| request.bulk_get_path().is_some();
     let requests = harness.serve(ErrorClass::Unsupported, is_bulk_get);
-    harness.expect_delivery(1, &[]);
+    harness.expect_done(1);
     requests.iter().filter_map(Request::bulk_get_path).collect()
 }
 
@@ -36,7 +32,7 @@ fn reads_histories_from_one_replica_and_then_as_pouchdb_does() {
 #[test]
 fn reads_attachments_from_one_replica() {
     assert_eq!(
-        fallback_paths(with_stubs(read_config(), 1, &stubs(1, 2_000))),
+        fallback_paths(with_stubs(Kind::Read, 1, &stubs(1, 2_000))),
         [
             "_bulk_get?revs=true&attachments=true&r=1",
             "_bulk_get?attachments=true&att_encoding_info=true&r=1"
@@ -61,8 +57,8 @@ fn sends_no_quorum_to_another_server() {
 
 #[test]
 fn has_no_path_for_other_endpoints() {
-    for kind in [Kind::Diff, Kind::Write(Priority::Normal), Kind::PostOnce] {
-        let request = Harness::new(JobConfig::new(kind), 1).expect_one_request();
+    for kind in [Kind::Diff, Kind::Write] {
+        let request = Harness::new(kind, 1).expect_one_request();
         assert_eq!(request.bulk_get_path(), None);
     }
 }

@@ -1,18 +1,14 @@
 //! Tests that a failure does not slow down or block the requests that follow it.
 
-use std::time::Duration;
-
-use pouchdb_fast_sync::config::{JobConfig, Kind, Priority};
 use pouchdb_fast_sync::error::{ErrorClass, Health};
+use pouchdb_fast_sync::time::Duration;
 
-use crate::support::{Harness, rate_limit, sizes_of};
+use crate::support::{Harness, Kind, rate_limit, sized, sizes_of};
 
-const NOTE_BYTES: u64 = 1_000;
+const NOTE_BYTES: u32 = 1_000;
 
-fn writing(count: usize, item_bytes: u64) -> Harness {
-    let mut harness = Harness::new(JobConfig::new(Kind::Write(Priority::Normal)), 0);
-    harness.enqueue(count, item_bytes);
-    harness
+fn writing(count: usize, item_bytes: u32) -> Harness {
+    Harness::new(sized(Kind::Write, item_bytes), count)
 }
 
 #[test]
@@ -20,7 +16,7 @@ fn keeps_uploads_large_after_a_small_one_has_failed() {
     let mut harness = writing(3, NOTE_BYTES);
     harness.serve(ErrorClass::GatewayError, |request| request.items.len() == 3);
 
-    harness.enqueue(100, NOTE_BYTES);
+    harness.restart(sized(Kind::Write, NOTE_BYTES), 100);
 
     assert_eq!(sizes_of(&harness.wait_for_requests()), [100]);
 }
@@ -33,7 +29,7 @@ fn sends_parallel_downloads_again_a_minute_after_a_failure() {
     });
 
     harness.now += Duration::from_secs(60);
-    harness.enqueue(1_000, 0);
+    harness.restart(Kind::Read, 1_000);
 
     assert_eq!(harness.poll_requests().len(), 4);
 }
@@ -49,7 +45,7 @@ fn sends_parallel_downloads_again_right_after_an_outage() {
     let request = harness.expect_one_request();
     harness.respond(&request);
 
-    harness.enqueue(1_000, 0);
+    harness.restart(Kind::Read, 1_000);
 
     assert_eq!(harness.poll_requests().len(), 4);
 }
@@ -65,7 +61,7 @@ fn does_not_space_requests_further_because_a_retry_was_throttled_too() {
     harness.respond(&request);
 
     harness.now += Duration::from_millis(200);
-    harness.enqueue(1, NOTE_BYTES);
+    harness.restart(sized(Kind::Write, NOTE_BYTES), 1);
 
     assert_eq!(harness.poll_requests().len(), 1);
 }

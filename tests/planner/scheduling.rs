@@ -1,15 +1,13 @@
-//! Tests of the methods that the planner chooses for downloads, and of how jobs share the link.
+//! Tests of the methods that an attempt chooses for downloads, and of their timing.
 
-use std::time::Duration;
-
-use pouchdb_fast_sync::config::{JobConfig, Kind, ReadSettings};
 use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::request::Method::{
     Attachment, InlineAttachments, MultipartAttachments, ReadLatest,
 };
 use pouchdb_fast_sync::request::{Outcome, Stubs};
+use pouchdb_fast_sync::time::Duration;
 
-use crate::support::{Harness, methods_of, read_config, read_settings, stubs, with_stubs};
+use crate::support::{Harness, Kind, methods_of, setup, stubs, with_stubs};
 
 #[test]
 fn requests_missing_revisions_again_with_latest_and_a_quorum() {
@@ -24,7 +22,7 @@ fn requests_missing_revisions_again_with_latest_and_a_quorum() {
     assert_eq!(second.items, [3, 4]);
     assert!(second.method == ReadLatest && !second.single_replica);
     harness.respond_with(&second, |_| Outcome::Missing);
-    harness.expect_delivery(10, &[]);
+    harness.expect_blamed(3);
 }
 
 #[test]
@@ -50,10 +48,9 @@ fn chooses_the_cheapest_method_for_attachments() {
         (partly_known, Attachment, Attachment),
     ] {
         for (allows_multipart, expected) in [(true, with_multipart), (false, without_multipart)] {
-            let config = JobConfig::new(Kind::Read(ReadSettings {
-                allows_multipart,
-                ..read_settings()
-            }));
+            let config = setup(Kind::Read, |setup| {
+                setup.traits.allows_multipart = allows_multipart
+            });
             let requests = with_stubs(config, 3, &stubs).poll_requests();
             assert_eq!(methods_of(&requests), [expected], "{stubs:?}");
         }
@@ -63,14 +60,10 @@ fn chooses_the_cheapest_method_for_attachments() {
 #[test]
 fn avoids_base64_on_a_slow_link() {
     for (duration_ms, expected) in [(2, InlineAttachments), (2_000, Attachment)] {
-        let settings = ReadSettings {
-            allows_multipart: false,
-            ..read_settings()
-        };
-        let config = JobConfig {
-            round_trip: Duration::from_millis(50),
-            ..JobConfig::new(Kind::Read(settings))
-        };
+        let config = setup(Kind::Read, |setup| {
+            setup.traits.allows_multipart = false;
+            setup.round_trip = Duration::from_millis(50);
+        });
         let mut harness = Harness::new(config, 40);
         let request = harness.expect_one_request();
         harness.receive(&request, 40_000, duration_ms);
@@ -81,7 +74,7 @@ fn avoids_base64_on_a_slow_link() {
 
 #[test]
 fn sends_a_get_for_an_attachment_that_a_multipart_response_lacks() {
-    let mut harness = with_stubs(read_config(), 3, &stubs(2, 2_000));
+    let mut harness = with_stubs(Kind::Read, 3, &stubs(2, 2_000));
     let multipart = harness.expect_one_request();
     harness.respond_with(&multipart, |item| match item {
         1 => Outcome::Stubs(stubs(1, 2_000)),

@@ -1,12 +1,10 @@
 //! Tests of the size of uploads and diffs.
 
-use std::time::Duration;
-
-use pouchdb_fast_sync::config::{JobConfig, Kind, Priority};
 use pouchdb_fast_sync::error::ErrorClass;
 use pouchdb_fast_sync::request::{Outcome, Request};
+use pouchdb_fast_sync::time::Duration;
 
-use crate::support::{Harness, sizes_of};
+use crate::support::{Harness, Kind, Setup, sized, sizes_of};
 
 const NOTE_BYTES: u64 = 2_000;
 const PHOTO_BYTES: u64 = 800_000;
@@ -32,12 +30,11 @@ const FAST_AND_DISTANT: Uplink = Uplink {
 impl Uplink {
     /// Uploads `count` documents, and returns the requests.
     fn push(&self, count: usize, item_bytes: u64) -> Vec<Request> {
-        let config = JobConfig {
+        let config = Setup {
             round_trip: Duration::from_millis(self.round_trip_ms),
-            ..JobConfig::new(Kind::Write(Priority::Normal))
+            ..sized(Kind::Write, item_bytes as u32)
         };
-        let mut harness = Harness::new(config, 0);
-        harness.enqueue(count, item_bytes);
+        let mut harness = Harness::new(config, count);
         let requests = harness.serve_with(|harness, request| {
             let bytes = request.items.len() as u64 * item_bytes;
             let duration = Duration::from_millis(
@@ -51,15 +48,13 @@ impl Uplink {
             harness.now += duration;
             harness.respond(request);
         });
-        harness.expect_delivery(count as u32, &[]);
+        harness.expect_done(count);
         requests
     }
 }
 
-fn job_with(kind: Kind, count: usize, item_bytes: u64) -> Harness {
-    let mut harness = Harness::new(JobConfig::new(kind), 0);
-    harness.enqueue(count, item_bytes);
-    harness
+fn sending(kind: Kind, count: usize, item_bytes: u64) -> Harness {
+    Harness::new(sized(kind, item_bytes as u32), count)
 }
 
 fn median_size(requests: &[Request]) -> u64 {
@@ -122,8 +117,8 @@ fn limits_an_upload_to_1000_documents_and_12_megabytes_on_any_link() {
 fn remembers_a_limit_on_the_size_of_a_body() {
     // Without CORS headers, a browser reports a 413 as a network error.
     for class in [ErrorClass::TooLarge, ErrorClass::Network] {
-        for kind in [Kind::Write(Priority::Normal), Kind::Diff] {
-            let mut harness = job_with(kind, 3_000, NOTE_BYTES);
+        for kind in [Kind::Write, Kind::Diff] {
+            let mut harness = sending(kind, 3_000, NOTE_BYTES);
             let requests = harness.serve(class, |request| request.items.len() > 50);
             let sizes = sizes_of(&requests);
             let rejected_count = sizes.iter().filter(|&&size| size > 50).count();
@@ -135,7 +130,7 @@ fn remembers_a_limit_on_the_size_of_a_body() {
                 median_size(&requests) >= 20,
                 "{kind:?}, {class:?}: {sizes:?}"
             );
-            harness.expect_delivery(3_000, &[]);
+            harness.expect_done(3_000);
         }
     }
 }
@@ -169,17 +164,17 @@ fn uploads_a_document_that_exceeds_every_limit_on_its_own() {
 
 #[test]
 fn isolates_a_rejected_document_in_few_requests() {
-    for kind in [Kind::Write(Priority::Normal), Kind::Diff] {
-        let mut harness = job_with(kind, 1_000, 100);
+    for kind in [Kind::Write, Kind::Diff] {
+        let mut harness = sending(kind, 1_000, 100);
         let requests = harness.serve(ErrorClass::Rejected, |request| request.items.contains(&617));
         assert!(requests.len() < 40, "{:?}", sizes_of(&requests));
-        harness.expect_delivery(618, &[617]);
+        harness.expect_blamed(617);
     }
 }
 
 #[test]
 fn compares_only_the_document_with_an_error_row_again() {
-    let mut harness = job_with(Kind::Diff, 10, 80);
+    let mut harness = sending(Kind::Diff, 10, 80);
     let request = harness.expect_one_request();
     harness.respond_with(&request, |item| match item {
         5 => Outcome::Error,
@@ -190,19 +185,13 @@ fn compares_only_the_document_with_an_error_row_again() {
 
 #[test]
 fn compares_a_page_of_the_feed_in_one_request() {
-    let mut harness = job_with(Kind::Diff, 1_000, 80);
+    let mut harness = sending(Kind::Diff, 1_000, 80);
     assert_eq!(sizes_of(&harness.poll_requests()), [1_000]);
 }
 
 #[test]
-fn limits_the_parallel_diffs_of_all_jobs_together() {
-    let mut harness = job_with(Kind::Diff, 50_000, 80);
+fn limits_the_parallel_diffs() {
+    let mut harness = sending(Kind::Diff, 50_000, 80);
     // CouchDB locks an account after five failed logins.
     assert!((2..5).contains(&harness.poll_requests().len()));
-    let first_job = harness.job;
-    harness.job = harness.planner.open(JobConfig::new(Kind::Diff));
-    harness.enqueue(1, 80);
-    assert_eq!(harness.wait_for_requests(), []);
-    harness.planner.close(first_job);
-    assert_eq!(harness.expect_one_request().items, [0]);
 }

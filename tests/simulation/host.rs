@@ -1,247 +1,497 @@
-//! The host's view of one job. It follows the events, and asserts that each command fits them.
+//! Carries out the instructions of one attempt, each after a random delay. It asserts the rules that
+//! concern the attempt itself: what follows an outage, the memory in use, and that it ends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pouchdb_fast_sync::config::{JobConfig, Kind, ReadSettings};
-use pouchdb_fast_sync::error::{ErrorClass, Health};
-use pouchdb_fast_sync::planner::{Command, Event};
-use pouchdb_fast_sync::request::{ItemIndex, Method, Outcome, Request, RequestId};
+use pouchdb_fast_sync::attempt::Attempt;
+use pouchdb_fast_sync::error::{ErrorClass, Failure};
+use pouchdb_fast_sync::messages::{
+    Cause, Event, Finding, Instruction, Listing, PageEnd, PassId, Position, Report, Response,
+    StagedDocument,
+};
+use pouchdb_fast_sync::request::{Item, Method, Outcome, PageKind, PageRequest, Request};
+use pouchdb_fast_sync::settings::Care;
+use pouchdb_fast_sync::time::Timestamp;
 
-use crate::server::{Server, is_bulk_attachments, is_read};
+use crate::replication::{Ending, Replication};
+use crate::scenario::{Change, Doc};
+use crate::server::{is_diff, is_read};
 
-/// Allows for every split, fallback and retry of an item and its attachments.
-const MAX_REQUESTS_PER_ITEM: u32 = 60;
+/// An attempt that takes more steps for each document does not end.
+const MAX_EVENTS_PER_DOC: usize = 200;
 
-/// What the host wants from a job.
-#[derive(Clone, Debug)]
-pub(crate) struct Workload {
-    pub(crate) config: JobConfig,
-    pub(crate) item_count: u32,
-    /// See [`Event::Awaited`].
-    pub(crate) max_items: u32,
-    pub(crate) waits_for_all: bool,
-    pub(crate) cancelled_at_ms: Option<u64>,
+/// The rows of the batches that may wait, of one more, and of a page.
+const MAX_QUEUED_ROWS: usize = 4_000 + 2 * 1_000 + 4_250;
+
+enum Work {
+    Event(Event),
+    Page(PageRequest),
+    Request(PassId, Request),
+    Cancellation,
 }
 
-#[derive(Debug, Default)]
-struct Item {
-    /// The positions of the attachments without data, once the item itself is transferred.
-    lacking: Option<BTreeSet<u32>>,
-    /// Whether the planner has reason to deliver the item although it is incomplete.
-    is_unavailable: bool,
-    /// The server has responded with a 4xx status, which an outage does not explain.
-    was_rejected: bool,
-    held_bytes: u64,
-    request_count: u32,
+/// The current batch of a pass. Its documents are places in the feed.
+#[derive(Default)]
+struct Batch {
+    docs: Vec<usize>,
+    /// The number of changes up to its end.
+    end: usize,
+    staged: Vec<Position>,
+    /// What has ended its upload.
+    upload_cause: Option<Cause>,
+    /// The bytes that this pass has downloaded, and not written yet.
+    held: BTreeMap<usize, u64>,
 }
 
-impl Item {
-    fn is_complete(&self) -> bool {
-        self.lacking.as_ref().is_some_and(BTreeSet::is_empty)
-    }
-
-    fn is_settled(&self) -> bool {
-        self.is_complete() || self.is_unavailable
-    }
+pub(crate) struct Host<'a, 'b> {
+    replication: &'a mut Replication<'b>,
+    attempt: Attempt,
+    /// By their time, and then in the order in which they were added.
+    agenda: BTreeMap<(u64, usize), Work>,
+    work_count: usize,
+    /// The place in the feed of the attempt's first row.
+    since: usize,
+    listed_end: usize,
+    batches: [Batch; 2],
+    /// For each finished batch of the first pass, the changes that a checkpoint may cover.
+    positions: Vec<usize>,
+    skipped: BTreeSet<usize>,
+    is_confirmed: bool,
+    has_outage: bool,
+    ending: Option<Ending>,
 }
 
-pub(crate) struct Host<'a> {
-    pub(crate) workload: Workload,
-    server: &'a Server,
-    items: Vec<Item>,
-    /// Each request only lists the items that have no outcome yet.
-    in_flight: BTreeMap<RequestId, Request>,
-    delivered_count: u32,
-    /// The delivered items that have been written, and have left the buffer.
-    released_count: u32,
-    is_waiting: bool,
-    latest_probe: Option<Health>,
-    has_failed: bool,
-}
-
-impl<'a> Host<'a> {
-    pub(crate) fn new(workload: Workload, server: &'a Server) -> Self {
+impl<'a, 'b> Host<'a, 'b> {
+    pub(crate) fn new(replication: &'a mut Replication<'b>, attempt: Attempt) -> Self {
+        let since = replication.rules.checkpoint;
         Self {
-            workload,
-            server,
-            items: Vec::new(),
-            in_flight: BTreeMap::new(),
-            delivered_count: 0,
-            released_count: 0,
-            is_waiting: false,
-            latest_probe: None,
-            has_failed: false,
+            replication,
+            attempt,
+            agenda: BTreeMap::new(),
+            work_count: 0,
+            since,
+            listed_end: since,
+            batches: Default::default(),
+            positions: vec![since],
+            skipped: BTreeSet::new(),
+            is_confirmed: false,
+            has_outage: false,
+            ending: None,
         }
     }
 
-    pub(crate) fn has_failed(&self) -> bool {
-        self.has_failed
-    }
-
-    pub(crate) fn has_ended(&self) -> bool {
-        self.has_failed || self.delivered_count == self.workload.item_count
-    }
-
-    pub(crate) fn incomplete_deliveries(&self) -> impl Iterator<Item = ItemIndex> {
-        (0..self.delivered_count).filter(|&item| !self.items[item as usize].is_complete())
-    }
-
-    pub(crate) fn record(&mut self, event: &Event) {
-        match event {
-            Event::Enqueued(sizes) => self.items.extend(sizes.iter().map(|_| Item::default())),
-            Event::Awaited { .. } => {
-                self.is_waiting = true;
-                self.released_count = self.delivered_count;
+    pub(crate) fn run(mut self) -> Ending {
+        let scenario = self.replication.scenario;
+        self.later(Work::Event(Event::Confirmed));
+        if let Some(limit) = scenario
+            .faults
+            .cancels_within_ms
+            .filter(|_| self.has_faults())
+        {
+            let delay = self.replication.rng.next_below(limit);
+            self.after(delay, Work::Cancellation);
+        }
+        for _ in 0..MAX_EVENTS_PER_DOC * (scenario.docs.len() + 10) {
+            while let Some(instruction) = self.attempt.poll(self.now()) {
+                self.execute(instruction);
             }
-            Event::Progress { .. } => {}
-            Event::Results {
-                request, outcomes, ..
+            if let Some(ending) = self.ending {
+                return ending;
+            }
+            self.advance_clock();
+        }
+        panic!("the attempt does not end");
+    }
+
+    fn advance_clock(&mut self) {
+        let timeout = self.attempt.poll_timeout().map(Timestamp::as_millis);
+        let next = self.agenda.first_entry();
+        let Some(next) = next.filter(|next| timeout.is_none_or(|time| next.key().0 < time)) else {
+            self.replication.now_ms = timeout.expect("the attempt waits for nothing");
+            return;
+        };
+        let ((time, _), work) = next.remove_entry();
+        self.replication.now_ms = time;
+        match work {
+            Work::Event(event) => self.handle(event),
+            Work::Page(page) => self.respond_with_page(page),
+            Work::Request(pass, request) => self.respond(pass, &request),
+            Work::Cancellation => self.ending = Some(Ending::Cancelled),
+        }
+    }
+
+    fn execute(&mut self, instruction: Instruction) {
+        let scenario = self.replication.scenario;
+        match instruction {
+            Instruction::ReadChanges { page } => self.request_page(page),
+            Instruction::Describe { .. } => {
+                self.later(Work::Event(Event::Described(scenario.traits)))
+            }
+            Instruction::Send { pass, request } => self.later(Work::Request(pass, request)),
+            Instruction::Probe { side } => {
+                let health = scenario.health(self.replication.now_ms);
+                self.later(Work::Event(Event::Probed(side, health)));
+            }
+            Instruction::BeginBatch {
+                pass,
+                rows,
+                echoes,
+                last_row,
+                ..
             } => {
-                for (item, outcome) in outcomes {
-                    self.record_outcome(*request, *item, outcome);
+                self.skipped.extend(self.docs_of(&echoes));
+                self.begin_batch(pass, &rows, last_row);
+            }
+            Instruction::ReportDiff { pass, .. } | Instruction::Refresh { pass, .. } => {
+                self.end_step(pass)
+            }
+            Instruction::LookUp {
+                pass,
+                mut positions,
+            } => {
+                let docs = &self.batches[pass as usize].docs;
+                positions.retain(|&position| {
+                    scenario.docs[docs[position]].change == Change::FileRemoval
+                });
+                self.handle(Event::Report(
+                    pass,
+                    Report::Found(Finding::DropsFiles, positions),
+                ));
+                self.later(Work::Event(Event::Report(pass, Report::Done)));
+            }
+            Instruction::Skip { pass, positions } => {
+                assert_eq!(pass, PassId::First, "the second pass skips nothing");
+                let batch = &mut self.batches[0];
+                for position in positions {
+                    self.skipped.insert(batch.docs[position]);
+                    batch.held.remove(&batch.docs[position]);
                 }
             }
-            Event::Ended { request, failure } => {
-                use ErrorClass::{Permanent, Rejected, TooLarge, Unsupported};
-                let class = failure.map(|failure| failure.class);
-                for item in self.in_flight.remove(request).unwrap().items {
-                    self.items[item as usize].was_rejected |=
-                        matches!(class, Some(Permanent | Rejected | TooLarge | Unsupported));
-                }
+            Instruction::Write {
+                pass, positions, ..
+            } => self.stage(pass, positions),
+            Instruction::EndUpload { pass, cause } => self.end_upload(pass, cause),
+            Instruction::FinishBatch {
+                pass,
+                unsettled,
+                cause,
+                ..
+            } => self.finish_batch(pass, &unsettled, cause),
+            Instruction::Checkpoint {
+                pass, batch_count, ..
+            } => {
+                assert!(!self.has_outage, "a checkpoint follows an outage");
+                let change_count = self.positions[batch_count as usize];
+                self.replication.rules.advance_checkpoint(change_count);
+                self.end_step(pass);
             }
-            Event::Probed(health) => self.latest_probe = Some(*health),
+            Instruction::SaveCheckpoint => {
+                assert!(!self.has_outage, "a checkpoint follows an outage")
+            }
+            Instruction::Idle if self.listed_end == scenario.docs.len() => self.end(None),
+            Instruction::AbandonSecondPass { cause } => self.end(Some(cause)),
+            Instruction::End { cause } => self.end(cause),
+            // A response is cut off at its `max_response_bytes` anyway.
+            Instruction::CutOff { .. }
+            | Instruction::Avoid { .. }
+            | Instruction::BeginRound
+            | Instruction::CheckSource
+            | Instruction::Idle => {}
         }
     }
 
-    pub(crate) fn check(&mut self, command: &Command) {
-        match *command {
-            Command::Send(ref request) => {
-                self.check_items(request);
-                assert!(self.in_flight.insert(request.id, request.clone()).is_none());
-                self.check_limits(request);
-            }
-            Command::Probe | Command::CutOff(_) | Command::Disable(_) => {}
-            Command::FailItem(item) => {
-                match self.latest_probe {
-                    Some(Health::Down) => assert!(self.items[item as usize].was_rejected),
-                    health => assert_eq!(health, Some(Health::Responding)),
-                }
-                assert!(item >= self.delivered_count);
-                self.items[item as usize].is_unavailable = true;
-            }
-            Command::Deliver { count } => self.check_delivery(count),
-            Command::Fail { cause } => {
-                assert!(self.is_waiting);
-                assert!(
-                    cause >= self.delivered_count,
-                    "the host has dropped the error"
-                );
-                self.has_failed = true;
-            }
-        }
-    }
+    // Requests
 
-    fn record_outcome(&mut self, id: RequestId, index: ItemIndex, outcome: &Outcome) {
-        let request = self.in_flight.get_mut(&id).unwrap();
-        request.items.retain(|&other| other != index);
-        let item = &mut self.items[index as usize];
-        match (outcome, request.attachment) {
-            (Outcome::Done, Some(position)) => {
-                item.lacking.as_mut().unwrap().remove(&position);
-            }
-            (Outcome::Done, None) => item.lacking = Some(BTreeSet::new()),
-            (Outcome::Stubs(stubs), _) => {
-                item.lacking = Some((0..stubs.sizes.len() as u32).collect());
-                item.is_unavailable = false;
-            }
-            _ => {
-                item.is_unavailable = matches!(
-                    request.method,
-                    Method::ReadLatest | Method::ReadSingle | Method::Attachment
-                );
-                return;
-            }
-        }
-        item.held_bytes += self.server.download_bytes(request);
-    }
-
-    fn check_items(&mut self, request: &Request) {
-        assert!(request.items.is_sorted_by(|a, b| a < b));
-        assert!(request.items[0] >= self.delivered_count);
-        // An item that is only sent along with failing ones has not been tried itself.
-        let first = &mut self.items[request.items[0] as usize];
-        first.request_count += 1;
-        assert!(first.request_count <= MAX_REQUESTS_PER_ITEM);
-
-        for &index in &request.items {
-            let is_needed = match (&self.items[index as usize].lacking, request.attachment) {
-                (Some(lacking), Some(position)) => lacking.contains(&position),
-                (Some(lacking), None) => is_bulk_attachments(request.method) && !lacking.is_empty(),
-                (None, position) => position.is_none() && !is_bulk_attachments(request.method),
-            };
-            assert!(is_needed, "item {index} does not need {request:?}");
-            let is_duplicate = self
-                .requests_for(index)
-                .any(|other| other.attachment == request.attachment);
-            assert!(!is_duplicate, "item {index} is already in flight");
-        }
-    }
-
-    fn check_limits(&self, request: &Request) {
-        let kind = &self.workload.config.kind;
-        let read = kind.read_settings();
-        assert!(read.is_some_and(|read| read.is_couchdb) || !request.single_replica);
-        let is_multipart = request.method == Method::MultipartAttachments;
-        assert!(read.is_some_and(|read| read.allows_multipart) || !is_multipart);
-        assert_eq!(
-            matches!(kind, Kind::Write(_)),
-            request.method == Method::Write
+    fn request_page(&mut self, page: PageRequest) {
+        let replication = &self.replication;
+        let begun_end = self.batches[0].end.max(self.since);
+        assert!(
+            self.listed_end - begun_end <= MAX_QUEUED_ROWS,
+            "too many rows are read ahead"
         );
-        match kind {
-            Kind::Read(ReadSettings { limits, .. }) | Kind::Attachment(limits) => {
-                assert!(self.in_flight.len() as u32 <= limits.concurrency.unwrap_or(u32::MAX));
-                let is_next = request.items[0] == self.delivered_count;
-                assert!(is_next || self.buffered_bytes() <= limits.max_buffer_bytes);
-            }
-            Kind::Write(_) | Kind::PostOnce | Kind::Single => {
-                assert_eq!(self.in_flight.len(), 1);
-                let unsent = (self.delivered_count..)
-                    .filter(|&item| !self.items[item as usize].is_settled());
-                assert_eq!(
-                    request.items,
-                    Vec::from_iter(unsent.take(request.items.len()))
-                );
-            }
-            Kind::Diff => {}
+        if page.kind != PageKind::LongPoll {
+            return self.later(Work::Page(page));
+        }
+        // After the last change, a long poll stays open.
+        if let Some(next) = replication.scenario.docs.get(self.listed_end) {
+            let delay = next.saved_at_ms.saturating_sub(replication.now_ms);
+            self.after(delay + 1, Work::Page(page));
         }
     }
 
-    fn check_delivery(&mut self, count: u32) {
-        assert!(self.is_waiting);
-        assert!((1..=self.workload.max_items).contains(&count));
-        for index in self.delivered_count..self.delivered_count + count {
-            let item = &self.items[index as usize];
-            assert!(item.is_settled(), "item {index}: {item:?}");
-            assert_eq!(self.requests_for(index).next(), None);
+    fn respond_with_page(&mut self, page: PageRequest) {
+        let Replication {
+            scenario,
+            now_ms,
+            ref mut rng,
+            ..
+        } = *self.replication;
+        let saved_count = scenario
+            .docs
+            .partition_point(|doc| doc.saved_at_ms <= now_ms);
+        let failure = scenario
+            .draw_fault(now_ms, rng)
+            .filter(|_| !scenario.settings.is_source_local);
+        let mut count = page.limit.min(saved_count - self.listed_end);
+        if failure.is_some() {
+            count = rng.choose(&[0, count / 2]);
         }
-        self.is_waiting = false;
-        self.delivered_count += count;
+        let docs = &scenario.docs[self.listed_end..][..count];
+        self.listed_end += count;
+        let pending = saved_count - self.listed_end;
+        self.handle(Event::Listed(Listing {
+            rows: docs.iter().map(|doc| (doc.flags(), 80)).collect(),
+            scanned_count: count,
+            pending: (!scenario.settings.is_source_local).then_some(pending),
+            ..Listing::default()
+        }));
+        let end = PageEnd {
+            row_count: count,
+            is_last: pending == 0,
+            was_streamed: true,
+            traits: scenario.traits,
+        };
+        self.note_failure(failure);
+        self.handle(Event::PageEnded(failure.map_or(Ok(end), Err)));
     }
 
-    fn requests_for(&self, item: ItemIndex) -> impl Iterator<Item = &Request> {
-        let requests = self.in_flight.values();
-        requests.filter(move |request| request.items.contains(&item))
+    fn respond(&mut self, pass: PassId, request: &Request) {
+        let batch = &self.batches[pass as usize];
+        let method = request.method;
+        let staged_doc = |&item| batch.docs[batch.staged[item as usize]];
+        let places = match method {
+            Method::Write => request.items.iter().map(staged_doc).collect(),
+            _ => self.docs_of(&request.items),
+        };
+        let Replication {
+            scenario,
+            now_ms,
+            ref mut rng,
+            ref mut rules,
+            ..
+        } = *self.replication;
+        let docs: Vec<Doc> = places.iter().map(|&place| rules.doc(place)).collect();
+        let mut reply = scenario.reply(request, &docs, now_ms, rng);
+        let fitting_count = request
+            .max_response_bytes
+            .map(|bytes| bytes.div_ceil(scenario.doc_bytes));
+        let is_cut_off = scenario.uses_network(method)
+            && fitting_count.is_some_and(|count| count < reply.outcomes.len() as u64);
+        if let Some(count) = fitting_count.filter(|_| is_cut_off) {
+            reply.outcomes.truncate(count as usize);
+        }
+
+        let mut bytes = 0;
+        if method == Method::Write {
+            // A write whose response is lost may have happened.
+            let is_lost = reply
+                .failure
+                .is_some_and(|failure| failure.class == ErrorClass::Network);
+            let is_valid = docs.iter().all(|doc| doc.defect.is_none());
+            if reply.failure.is_none() || (is_lost && is_valid && rng.next_bool(50)) {
+                rules.write(&places, &batch.docs, &self.skipped);
+            }
+        } else if !is_diff(method) {
+            bytes = self.hold(pass, method, &places, &reply.outcomes);
+        }
+        self.note_failure(reply.failure);
+        let failure = reply
+            .failure
+            .or(is_cut_off.then(|| ErrorClass::Network.into()));
+        let outcomes = reply.outcomes.into_iter().enumerate().collect();
+        for response in [
+            Response::Progress { bytes },
+            Response::Results { outcomes, bytes },
+            Response::Ended { failure },
+        ] {
+            self.handle(Event::Response(request.id, response));
+        }
     }
 
-    /// Documents in flight only count once the planner has seen the size of one.
-    fn buffered_bytes(&self) -> u64 {
-        let knows_doc_size = self.items.iter().any(|item| item.held_bytes > 0);
-        let expected = self
-            .in_flight
-            .values()
-            .filter(|request| knows_doc_size || !is_read(request.method))
-            .map(|request| request.items.len() as u64 * self.server.download_bytes(request));
-        let unreleased = self.items[self.released_count as usize..].iter();
-        unreleased.map(|item| item.held_bytes).chain(expected).sum()
+    /// Keeps what has been downloaded, and returns its size.
+    fn hold(
+        &mut self,
+        pass: PassId,
+        method: Method,
+        places: &[usize],
+        outcomes: &[Outcome],
+    ) -> u64 {
+        let scenario = self.replication.scenario;
+        let held = &mut self.batches[pass as usize].held;
+        let mut total_bytes = 0;
+        for (&place, outcome) in places.iter().zip(outcomes) {
+            let file_bytes = if is_read(method) {
+                0
+            } else {
+                scenario.docs[place].file_bytes
+            };
+            if *outcome != Outcome::Missing {
+                held.insert(place, scenario.doc_bytes + file_bytes);
+                total_bytes += if is_read(method) {
+                    scenario.doc_bytes
+                } else {
+                    file_bytes
+                };
+            }
+        }
+        // Beyond the buffer, there are the removals of one group, which wait for its other documents,
+        // reads of documents whose size was unknown, the file that is being written, and the next one.
+        let limits = scenario.settings.limits;
+        let group_bytes = limits.batch_size.unwrap_or(100) as u64 * scenario.doc_bytes;
+        let max_bytes =
+            2 * limits.max_buffer_bytes + group_bytes + 10 * scenario.doc_bytes + 2 * 2_000_000;
+        let held_bytes: u64 = held.values().sum();
+        assert!(held_bytes <= max_bytes, "{held_bytes} bytes are held");
+        total_bytes
+    }
+
+    fn note_failure(&mut self, failure: Option<Failure>) {
+        if failure.is_some_and(|failure| failure.may_be_outage()) {
+            self.has_outage = true;
+            self.handle(Event::Outage);
+        }
+    }
+
+    // Steps
+
+    fn begin_batch(&mut self, pass: PassId, rows: &[Item], last_row: Option<Item>) {
+        assert!(
+            self.is_confirmed,
+            "a batch has begun at an unconfirmed checkpoint"
+        );
+        let settings = self.replication.settings;
+        if settings.start.care != Care::None && self.positions.len() == 1 {
+            assert!(rows.len() <= settings.limits.batch_size.unwrap_or(100));
+        }
+        let docs = self.docs_of(rows);
+        let batch = &mut self.batches[pass as usize];
+        batch.docs = docs;
+        batch.end = last_row.map_or(batch.end.max(self.since), |row| {
+            self.since + row as usize + 1
+        });
+        self.end_step(pass);
+    }
+
+    fn stage(&mut self, pass: PassId, positions: Vec<Position>) {
+        let scenario = self.replication.scenario;
+        let batch = &mut self.batches[pass as usize];
+        let to_staged = |&position: &Position| {
+            let place = batch.docs[position];
+            let file_bytes = scenario.docs[place].file_bytes;
+            let bytes = scenario.doc_bytes + file_bytes;
+            assert_eq!(
+                batch.held.get(&place),
+                Some(&bytes),
+                "{place} is incomplete"
+            );
+            StagedDocument {
+                position: Some(position),
+                bytes,
+                has_files: file_bytes > 0,
+                starts_request: false,
+            }
+        };
+        let documents = positions.iter().map(to_staged).collect();
+        batch.staged = positions;
+        self.later(Work::Event(Event::Report(pass, Report::Staged(documents))));
+    }
+
+    fn end_upload(&mut self, pass: PassId, cause: Option<Cause>) {
+        let rules = &self.replication.rules;
+        let batch = &mut self.batches[pass as usize];
+        batch.upload_cause = cause.map(|cause| match cause {
+            Cause::Document { item } => {
+                let item = (batch.docs[batch.staged[item as usize]] - self.since) as Item;
+                Cause::Document { item }
+            }
+            other => other,
+        });
+        let mut unwritten = std::mem::take(&mut batch.staged);
+        for &position in &unwritten {
+            batch.held.remove(&batch.docs[position]);
+        }
+        unwritten.retain(|&position| !rules.doc(batch.docs[position]).is_present);
+        let report = cause.map_or(Report::Done, |_| Report::Failed(unwritten));
+        self.later(Work::Event(Event::Report(pass, report)));
+    }
+
+    fn finish_batch(&mut self, pass: PassId, unsettled: &[Position], cause: Option<Cause>) {
+        let batch = &self.batches[pass as usize];
+        let is_about_document =
+            matches!(batch.upload_cause.or(cause), Some(Cause::Document { .. }));
+        let settled_count = unsettled.first().copied().unwrap_or(batch.docs.len());
+        let position = match (cause, settled_count) {
+            (None, _) => batch.end,
+            (_, 0) => self.positions[self.positions.len() - 1],
+            (_, count) => batch.docs[count - 1] + 1,
+        };
+        if pass == PassId::First {
+            self.positions.push(position);
+        }
+        if is_about_document {
+            self.handle(Event::Report(
+                pass,
+                Report::Found(Finding::AtFault, vec![0]),
+            ));
+        }
+        self.end_step(pass);
+    }
+
+    fn end_step(&mut self, pass: PassId) {
+        let percent = self.replication.scenario.faults.step_percent;
+        let fails = self.has_faults() && self.replication.rng.next_bool(percent);
+        let report = if fails {
+            Report::Failed(Vec::new())
+        } else {
+            Report::Done
+        };
+        let delay = self.replication.rng.choose(&[0, 0, 5, 200]);
+        self.after(delay, Work::Event(Event::Report(pass, report)));
+    }
+
+    fn end(&mut self, cause: Option<Cause>) {
+        assert!(cause.is_some() || !self.has_outage, "an outage is ignored");
+        let cause = cause.map(|cause| match cause {
+            Cause::Step { pass } => self.batches[pass as usize].upload_cause.unwrap_or(cause),
+            _ => cause,
+        });
+        self.ending.get_or_insert(match cause {
+            None => Ending::Complete,
+            Some(Cause::Document { item }) => Ending::Failed(Cause::Document {
+                item: item + self.since as Item,
+            }),
+            Some(cause) => Ending::Failed(cause),
+        });
+    }
+
+    // Helpers
+
+    fn docs_of(&self, rows: &[Item]) -> Vec<usize> {
+        rows.iter().map(|&row| self.since + row as usize).collect()
+    }
+
+    fn has_faults(&self) -> bool {
+        self.replication.now_ms < self.replication.scenario.faults.end_ms
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::from_millis(self.replication.now_ms)
+    }
+
+    fn handle(&mut self, event: Event) {
+        self.is_confirmed |= matches!(event, Event::Confirmed);
+        self.attempt.handle(event, self.now());
+    }
+
+    fn later(&mut self, work: Work) {
+        let latency_ms = self.replication.scenario.latency_ms;
+        let delay = latency_ms + self.replication.rng.next_below(3 * latency_ms + 1);
+        self.after(delay, work);
+    }
+
+    fn after(&mut self, delay_ms: u64, work: Work) {
+        self.work_count += 1;
+        self.agenda
+            .insert((self.replication.now_ms + delay_ms, self.work_count), work);
     }
 }

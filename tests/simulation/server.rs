@@ -1,236 +1,158 @@
-//! A simulated CouchDB and network, reduced to what the planner can observe.
+//! The databases and the network of a scenario, reduced to what an attempt can observe.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-use std::time::Duration;
-
-use pouchdb_fast_sync::config::Kind;
 use pouchdb_fast_sync::error::{ErrorClass, Failure, Health};
-use pouchdb_fast_sync::request::{ItemIndex, Method, Outcome, Request, Stubs};
-use pouchdb_fast_sync::time::Timestamp;
+use pouchdb_fast_sync::request::{Method, Outcome, Request, Stubs};
+use pouchdb_fast_sync::time::Duration;
 
 use crate::rng::Rng;
+use crate::scenario::{Defect, Doc, Scenario};
 
-/// The capabilities and contents of a server. It always responds to a request in the same way.
-#[derive(Clone, Debug)]
-pub(crate) struct Server {
-    pub(crate) unsupported: Vec<Method>,
-    /// Larger requests fail with status 413.
-    pub(crate) max_items: Option<usize>,
-    /// Minimum time between a request and its response.
-    pub(crate) latency_ms: u64,
-    pub(crate) doc_bytes: u64,
-    /// The attachments of each document that has any.
-    pub(crate) attachment_sizes: Vec<u64>,
-    pub(crate) attachment_percent: u64,
-    pub(crate) defects: BTreeMap<ItemIndex, Defect>,
-}
-
-/// What is wrong with an item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Defect {
-    Missing,
-    /// Updated and compacted, so that only a request with `latest=true` returns a document.
-    Superseded,
-    /// A corrupt document, which spoils the other rows of a `_bulk_get`.
-    ErrorInEveryRow,
-    FailsRequest(ErrorClass),
-    FailsAttachments,
-}
-
-/// Failures that have nothing to do with the items.
-#[derive(Clone, Debug)]
-pub(crate) struct Faults {
-    /// The probability that a request hits a random fault.
-    pub(crate) percent: u64,
-    /// During this time, all requests and probes fail.
-    pub(crate) outage_ms: Range<u64>,
-    pub(crate) outage_health: Health,
-}
-
-pub(crate) struct Response {
-    /// One for each item or, if there is a failure, those that preceded it.
-    pub(crate) outcomes: Vec<(ItemIndex, Outcome)>,
+pub(crate) struct Reply {
+    /// One for each item or, if there is a failure, for those that have preceded it.
+    pub(crate) outcomes: Vec<Outcome>,
     pub(crate) failure: Option<Failure>,
 }
 
-impl Response {
-    fn failed(failure: impl Into<Failure>) -> Self {
+impl From<Failure> for Reply {
+    fn from(failure: Failure) -> Self {
         Self {
             outcomes: Vec::new(),
-            failure: Some(failure.into()),
+            failure: Some(failure),
         }
     }
 }
 
 pub(crate) fn is_read(method: Method) -> bool {
+    use Method::{LocalRead, ReadLatest, ReadOneReplica, ReadSingle};
+    matches!(method, ReadOneReplica | ReadLatest | ReadSingle | LocalRead)
+}
+
+pub(crate) fn is_diff(method: Method) -> bool {
     matches!(
         method,
-        Method::ReadOneReplica | Method::ReadLatest | Method::ReadSingle
+        Method::Diff | Method::AssumeAbsent | Method::AssumeEdits
     )
 }
 
-pub(crate) fn is_bulk_attachments(method: Method) -> bool {
-    matches!(
-        method,
-        Method::MultipartAttachments | Method::InlineAttachments
-    )
-}
-
-impl Server {
-    pub(crate) fn is_intact(&self, item: ItemIndex) -> bool {
-        matches!(self.defects.get(&item), None | Some(Defect::Superseded))
-    }
-
-    /// Returns the size with which the host enqueues an item.
-    pub(crate) fn item_size(&self, kind: Kind, item: ItemIndex) -> u64 {
-        let data_bytes = self.attachment_bytes();
-        match kind {
-            Kind::Read(_) => 0,
-            Kind::Diff | Kind::PostOnce | Kind::Single => 80,
-            Kind::Attachment(_) => self.attachment_sizes[0],
-            Kind::Write(_) if self.has_attachments(item) => self.doc_bytes + data_bytes * 4 / 3,
-            Kind::Write(_) => self.doc_bytes,
-        }
-    }
-
-    /// Returns how many bytes `request` downloads for each item that it finds.
-    pub(crate) fn download_bytes(&self, request: &Request) -> u64 {
-        match request.method {
-            method if is_read(method) => self.doc_bytes,
-            method if is_bulk_attachments(method) => self.attachment_bytes(),
-            Method::Attachment => self.attachment_sizes[request.attachment.unwrap_or(0) as usize],
-            _ => 0,
-        }
-    }
-
-    pub(crate) fn respond(&self, request: &Request) -> Response {
-        let Request { method, items, .. } = request;
-        if self.unsupported.contains(method) {
-            return Response::failed(ErrorClass::Unsupported);
-        }
-        if self.max_items.is_some_and(|max| items.len() > max) {
-            return Response::failed(ErrorClass::TooLarge);
-        }
-        let has_attachments = is_bulk_attachments(*method) || *method == Method::Attachment;
-        let mut is_corrupt = false;
-        for defect in items.iter().filter_map(|item| self.defects.get(item)) {
-            match *defect {
-                Defect::FailsRequest(class) => return Response::failed(class),
-                Defect::FailsAttachments if has_attachments => {
-                    return Response::failed(ErrorClass::ServerError);
-                }
-                Defect::ErrorInEveryRow => is_corrupt = true,
-                _ => {}
-            }
-        }
-        let outcome_of = |item| match self.defects.get(&item) {
-            _ if !is_read(*method) => Outcome::Done,
-            _ if is_corrupt => Outcome::Error,
-            Some(Defect::Missing) => Outcome::Missing,
-            Some(Defect::Superseded) if request.single_replica => Outcome::Missing,
-            _ if self.has_attachments(item) => self.stubs(),
-            _ => Outcome::Done,
-        };
-        Response {
-            outcomes: items.iter().map(|&item| (item, outcome_of(item))).collect(),
-            failure: None,
-        }
-    }
-
-    fn has_attachments(&self, item: ItemIndex) -> bool {
-        Rng::new(item.into()).next_bool(self.attachment_percent)
-    }
-
-    fn attachment_bytes(&self) -> u64 {
-        self.attachment_sizes.iter().sum()
-    }
-
-    fn stubs(&self) -> Outcome {
-        Outcome::Stubs(Stubs {
-            sizes: self.attachment_sizes.clone(),
-            compressible_bytes: 0,
-            doc_bytes: self.doc_bytes,
-            allows_bulk: true,
-        })
-    }
-}
-
-impl Faults {
-    pub(crate) const NONE: Self = Self {
-        percent: 0,
-        outage_ms: 0..0,
-        outage_health: Health::Down,
+fn with_status(class: ErrorClass) -> Failure {
+    let status = match class {
+        ErrorClass::Network | ErrorClass::Timeout | ErrorClass::InvalidResponse => None,
+        ErrorClass::ServerError | ErrorClass::GatewayError => Some(500),
+        _ => Some(400),
     };
+    Failure {
+        status,
+        ..class.into()
+    }
+}
 
-    pub(crate) fn health(&self, now: Timestamp) -> Health {
-        if self.outage_ms.contains(&now.as_millis()) {
-            self.outage_health
+impl Scenario {
+    pub(crate) fn health(&self, now_ms: u64) -> Health {
+        if now_ms < self.faults.end_ms && self.faults.outage_ms.contains(&now_ms) {
+            self.faults.outage_health
         } else {
             Health::Responding
         }
     }
 
-    /// Returns what reaches the host of the server's response.
-    pub(crate) fn respond(
-        &self,
-        server: &Server,
-        request: &Request,
-        now: Timestamp,
-        rng: &mut Rng,
-    ) -> Response {
-        use ErrorClass::{GatewayError, Network, Permanent, Rejected, Timeout};
-        match self.health(now) {
-            Health::Down => Response::failed(rng.choose(&[Network, Timeout, GatewayError])),
-            Health::Refusing => Response::failed(rng.choose(&[Rejected, Permanent])),
-            Health::Responding if rng.next_bool(self.percent) => inject_fault(server, request, rng),
-            Health::Responding => server.respond(request),
-        }
+    /// Returns the failure of a request to a server that has nothing to do with its contents.
+    pub(crate) fn draw_fault(&self, now_ms: u64, rng: &mut Rng) -> Option<Failure> {
+        use ErrorClass::*;
+        let classes: &[_] = match self.health(now_ms) {
+            Health::Down => &[Network, Timeout, GatewayError],
+            Health::Refusing => &[Rejected, Permanent],
+            _ if now_ms >= self.faults.end_ms || !rng.next_bool(self.faults.request_percent) => {
+                return None;
+            }
+            _ if rng.next_bool(15) => {
+                let retry_after = rng.choose(&[None, None, Some(0), Some(3)]);
+                return Some(Failure {
+                    status: Some(rng.choose(&[408, 429, 503])),
+                    retry_after: retry_after.map(Duration::from_secs),
+                    ..Throttled.into()
+                });
+            }
+            _ if rng.next_bool(15) => &[TooLarge, Rejected, Unsupported, Permanent],
+            _ => &[Network, Timeout, InvalidResponse, ServerError, GatewayError],
+        };
+        Some(with_status(rng.choose(classes)))
     }
-}
 
-fn inject_fault(server: &Server, request: &Request, rng: &mut Rng) -> Response {
-    use ErrorClass::*;
-    let mut response = server.respond(request);
-    let method = request.method;
-    let position = rng.next_below(request.items.len() as u64) as usize;
-    match rng.next_below(10) {
-        0..3 => {
-            return Response::failed(rng.choose(&[Timeout, Network, ServerError, GatewayError]));
-        }
-        3 => return Response::failed(rng.choose(&[TooLarge, Rejected, Unsupported, Permanent])),
-        4 => {
-            let retry_after = rng.choose(&[None, None, Some(0), Some(3), Some(3_600)]);
-            return Response::failed(Failure {
-                status: Some(rng.choose(&[408, 429, 503])),
-                retry_after: retry_after.map(Duration::from_secs),
-                ..Throttled.into()
-            });
-        }
-        5..8 if response.failure.is_none() => {
-            response.outcomes[position].1 = match method {
-                Method::Diff | Method::PostOnce => Outcome::Done,
-                Method::Attachment => Outcome::Missing,
-                // The data does not match its digest.
-                _ if is_bulk_attachments(method) => server.stubs(),
-                _ if is_read(method) && rng.next_bool(50) => Outcome::Omitted,
-                _ if rng.next_bool(50) => Outcome::Error,
-                _ => return response,
-            };
-        }
-        _ => {
-            let invalid = if method == Method::MultipartAttachments {
-                InvalidPart
-            } else {
-                InvalidResponse
-            };
-            response
-                .outcomes
-                .truncate(position + rng.next_below(2) as usize);
-            response.failure = rng
-                .choose(&[None, Some(Network), Some(invalid)])
-                .map(Failure::from);
+    pub(crate) fn uses_network(&self, method: Method) -> bool {
+        match method {
+            Method::Diff | Method::Write => !self.settings.is_target_local,
+            _ => !is_diff(method) && !self.settings.is_source_local,
         }
     }
-    response
+
+    /// `docs` are the items of the request, with `is_present` as the target has them by now.
+    pub(crate) fn reply(
+        &self,
+        request: &Request,
+        docs: &[Doc],
+        now_ms: u64,
+        rng: &mut Rng,
+    ) -> Reply {
+        let method = request.method;
+        let mut reply = self.reply_without_faults(method, docs);
+        let fault = self.draw_fault(now_ms, rng);
+        if let Some(failure) = fault.filter(|_| self.uses_network(method)) {
+            // A download may break after some of its documents.
+            let is_truncated = is_read(method) && failure.status.is_none();
+            let count = if is_truncated {
+                rng.next_below(docs.len() as u64)
+            } else {
+                0
+            };
+            reply.outcomes.truncate(count as usize);
+            reply.failure = Some(failure);
+        }
+        reply
+    }
+
+    fn reply_without_faults(&self, method: Method, docs: &[Doc]) -> Reply {
+        if self.unsupported.contains(&method) {
+            return with_status(ErrorClass::Unsupported).into();
+        }
+        // The removals of a group cannot be divided, so the limit leaves room for them.
+        let counted = docs
+            .iter()
+            .filter(|doc| method != Method::Write || !doc.is_removal());
+        if self.uses_network(method) && counted.count() > self.max_items {
+            return with_status(ErrorClass::TooLarge).into();
+        }
+        // A defect shows on the first way over the network.
+        let is_pushed = self.settings.is_source_local;
+        let meets_defects = if is_pushed {
+            method == Method::Write
+        } else {
+            is_read(method)
+        };
+        for doc in docs.iter().filter(|_| meets_defects) {
+            if let Some(Defect::FailsRequest(class)) = doc.defect {
+                return with_status(class).into();
+            }
+        }
+        let outcome_of = |doc: &Doc| match method {
+            Method::Diff if doc.is_present => Outcome::Done,
+            // The host finds that an assumption does not hold, or is wrong about it.
+            Method::AssumeEdits if doc.is_present => Outcome::Omitted,
+            _ if is_diff(method) => Outcome::Lacking,
+            _ if !is_read(method) => Outcome::Done,
+            Method::ReadOneReplica if doc.lags => Outcome::Missing,
+            _ if meets_defects && doc.defect == Some(Defect::Missing) => Outcome::Missing,
+            _ if doc.file_bytes == 0 => Outcome::Done,
+            _ => Outcome::Stubs(Stubs {
+                sizes: vec![doc.file_bytes],
+                compressible_bytes: 0,
+                doc_bytes: self.doc_bytes,
+                allows_bulk: true,
+                is_large: doc.has_large_file(),
+            }),
+        };
+        Reply {
+            outcomes: docs.iter().map(outcome_of).collect(),
+            failure: None,
+        }
+    }
 }

@@ -1,6 +1,6 @@
-//! Tests of how well the planner uses links of limited bandwidth. All times are simulated.
+//! Tests of how well an attempt uses links of limited bandwidth. All times are simulated.
 
-use crate::link::{Download, ENTRY_BYTES, Link};
+use crate::bandwidth::{Download, ENTRY_BYTES, Link};
 
 const EDGE: Link = link(20.0, 10.0, 500.0);
 const SLOW_4G: Link = link(200.0, 94.0, 150.0);

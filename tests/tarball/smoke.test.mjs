@@ -82,7 +82,7 @@ for (const { format, file, imports, stackFrames } of MODULE_FORMATS) {
           console.log(error.stack);
         }
         const remote = new PouchDB('http://localhost/notes', { skip_setup: true });
-        verify(remote, remote).catch((error) => console.log(error.stack));`,
+        verify(remote, remote, { repair: true }).catch((error) => console.log(error.stack));`,
     });
     const output = await runCommand(process.execPath, ['--enable-source-maps', file], appDir);
     for (const frame of stackFrames) assert.match(output, frame);

@@ -1,44 +1,53 @@
-// One request that the planner has issued. The code that sends it reports back through this object.
-import type { Engine, EngineFetch, ItemResult, RequestPlan } from '../../../pkg/engine.js';
+// One request that the engine has planned. The code that sends it reports back through this object.
+
+import type { Outcome, RequestPlan } from '../../../pkg/engine.js';
 import { CutoffError } from '../../http/body.ts';
-import { JSON_HEADERS, type RequestBody, type RequestSettings } from '../../http/types.ts';
+import type { RequestBody, RequestSettings } from '../../http/types.ts';
 import { throwIfAborted } from '../../util/async.ts';
 import type { JsonRequest, Server } from './server/server.ts';
 
-/** What a response says about one item. `Outcome` in src/request.rs documents the values. */
-export type Outcome = 'done' | ItemResult['outcome'];
-
-interface PlannedRequestParts<Item> {
-  plan: RequestPlan;
-  /** The planner's index of each item, in ascending order. */
-  indexes: Map<Item, number>;
-  engine: Engine;
-  jobId: number;
-  fetch: EngineFetch;
-  isCutOff: () => boolean;
-  /** Is called whenever a part of a download has arrived. */
-  onProgress: () => void;
-  server: Server;
+interface Channel {
+  /** `undefined` for a call of a local database. */
+  server: Server | undefined;
   signal: AbortSignal;
+  onProgress: (byteCount: number) => void;
+  /** @param outcomes - By the positions of their items in the request. */
+  onResults: (outcomes: (Outcome | undefined)[], byteCount: number) => void;
+}
+
+interface State {
+  isCutOff: boolean;
+  keptBytes: number;
+  /** By position. */
+  isReported: boolean[];
 }
 
 export class PlannedRequest<Item = unknown> {
   readonly plan: RequestPlan;
-  /** At least one, in the order in which they were queued. */
+  /** At least one, in their order. */
   readonly items: Item[];
-  /** Aborts when the job ends. */
+  /** Aborts when the pass ends. */
   readonly signal: AbortSignal;
-  /** For the steps of this request. */
-  readonly engine: Pick<Engine, 'queryOf' | 'readMultipart'>;
-  readonly #parts: PlannedRequestParts<Item>;
-  #keptBytes = 0;
+  readonly #channel: Channel;
+  readonly #state: State;
 
-  constructor(parts: PlannedRequestParts<Item>) {
-    this.plan = parts.plan;
-    this.items = Array.from(parts.indexes.keys());
-    this.signal = parts.signal;
-    this.engine = parts.engine;
-    this.#parts = parts;
+  constructor(
+    plan: RequestPlan,
+    items: Item[],
+    channel: Channel,
+    state: State = { isCutOff: false, keptBytes: 0, isReported: [] },
+  ) {
+    this.plan = plan;
+    this.items = items;
+    this.signal = channel.signal;
+    this.#channel = channel;
+    this.#state = state;
+  }
+
+  get server(): Server {
+    const { server } = this.#channel;
+    if (!server) throw new TypeError('The request is not for a server');
+    return server;
   }
 
   /** The item of a method that only takes one. */
@@ -48,43 +57,54 @@ export class PlannedRequest<Item = unknown> {
     return item;
   }
 
+  /** The items that have no outcome yet. */
+  get unreported(): Item[] {
+    return this.items.filter((_, position) => !this.#state.isReported[position]);
+  }
+
   get keptBytes(): number {
-    return this.#keptBytes;
+    return this.#state.keptBytes;
+  }
+
+  /** Returns the same request, with other objects for its items. */
+  withItems<Other>(items: Other[]): PlannedRequest<Other> {
+    return new PlannedRequest(this.plan, items, this.#channel, this.#state);
+  }
+
+  /** Makes the next {@link reportProgress} throw. */
+  cutOff(): void {
+    this.#state.isCutOff = true;
   }
 
   /** Call this before the request fails, if the next one can continue after `byteCount` bytes. */
   reportKept(byteCount: number): void {
-    this.#keptBytes = byteCount;
+    this.#state.keptBytes = byteCount;
   }
 
   /** Logs the request, and returns the settings with which the engine calls `fetch` for it. */
   announce(path: string, method = 'GET'): RequestSettings {
     throwIfAborted(this.signal);
-    this.#parts.server.log.debug(`Planned ${method} ${path}`);
-    return { callNativeFetch: this.#parts.fetch };
+    return this.server.announce(path, method);
   }
 
-  /** Like `Server.requestJson`, for a POST whose body is JSON, with the planner's timeout. */
+  /** Like `Server.postJson`, with the engine's timeout. */
   postJson(
     path: string,
     body: RequestBody,
     request: JsonRequest,
   ): Promise<Record<string, unknown>> {
-    const headers = { ...JSON_HEADERS, ...request.headers };
-    const settings = { timeoutMs: this.plan.timeoutMs, ...this.announce(path, 'POST'), ...request };
-    return this.#parts.server.requestJson(path, { ...settings, method: 'POST', body, headers });
+    throwIfAborted(this.signal);
+    return this.server.postJson(path, body, { timeoutMs: this.plan.timeoutMs, ...request });
   }
 
   /**
    * Reports that a part of a download has arrived.
    *
-   * @throws {CutoffError} if the planner no longer wants the rest.
+   * @throws {CutoffError} if the engine no longer wants the rest.
    */
   reportProgress(byteCount: number): void {
-    const { engine, jobId, isCutOff, onProgress } = this.#parts;
-    if (isCutOff()) throw new CutoffError();
-    onProgress();
-    if (!this.signal.aborted) engine.reportProgress(jobId, this.plan.id, byteCount);
+    if (this.#state.isCutOff) throw new CutoffError();
+    this.#channel.onProgress(byteCount);
   }
 
   /**
@@ -93,17 +113,12 @@ export class PlannedRequest<Item = unknown> {
    * @param byteCount - For documents with stubs, their size in the response.
    */
   report(items: Item[], outcomeOf: (item: Item) => Outcome = () => 'done', byteCount = 0): void {
-    const { engine, jobId, indexes } = this.#parts;
-    if (this.signal.aborted) return;
-    const done: number[] = [];
-    const others: ItemResult[] = [];
-    for (const item of items) {
-      const index = indexes.get(item);
-      if (index === undefined) continue;
-      const outcome = outcomeOf(item);
-      if (outcome === 'done') done.push(index);
-      else others.push({ index, outcome });
-    }
-    engine.reportResults(jobId, this.plan.id, new Uint32Array(done), others, byteCount);
+    const selected = items === this.items ? undefined : new Set(items);
+    const outcomes = this.items.map((item, position) => {
+      if (selected && !selected.has(item)) return undefined;
+      this.#state.isReported[position] = true;
+      return outcomeOf(item);
+    });
+    this.#channel.onResults(outcomes, byteCount);
   }
 }

@@ -17,7 +17,7 @@ import { yieldToEventLoop } from '../../platform/environment.ts';
 import { isBulkGetResult } from '../../protocol/bulk-get-results.ts';
 import type { Attachment, BulkGetEntry, BulkGetResult } from '../../protocol/types.ts';
 import { isArrayOf } from '../../util/guards.ts';
-import type { DownloadEvent } from '../common/downloader.ts';
+import type { DownloadEvent } from '../common/fetch-result.ts';
 import type { PlannedRequest } from './planned-request.ts';
 import type { Server } from './server/server.ts';
 

@@ -4,21 +4,22 @@
 //
 // Unlike in PouchDB, a new leaf has to pass the filter, because the edit may have made it private.
 // And all new leaves of the document are added, so that a resolved conflict is not sent in halves.
-import pMap from 'p-map';
+import pLimit from 'p-limit';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.ts';
 import { matchByDocument } from '../../protocol/bulk-get-results.ts';
 import { createChangeFilter } from '../../protocol/changes.ts';
 import { RevisionSet } from '../../protocol/revision-set.ts';
 import { groupRevisions, leavesOf, leavesOfAll, revisionOf } from '../../protocol/revisions.ts';
 import { seqNumber } from '../../protocol/sequences.ts';
-import type { BulkGetResult, DocLeaves, RevisionRef } from '../../protocol/types.ts';
+import type { BulkGetResult, Change, DocLeaves, RevisionRef } from '../../protocol/types.ts';
 import {
   type FetchResult,
   mergeResults,
   missingOf,
-  type RefreshOptions,
+  type Refresh,
   toResult,
   type Undelivered,
-} from '../common/downloader.ts';
+} from '../common/fetch-result.ts';
 import { createFilteredQuery } from '../pouch/page-query.ts';
 import type { PouchSource } from '../pouch/pouch-source.ts';
 
@@ -41,12 +42,35 @@ interface TreeSource extends PouchSource {
   readRevisionTree(id: string): Promise<Map<string, TreeEntry>>;
 }
 
+interface RefreshOptions {
+  options: ReplicateOptions;
+  /** The rows that have listed the documents. */
+  changes: readonly Change[];
+  /** Returns which of some leaves that the feed has not listed the target lacks. */
+  compare: (documents: DocLeaves[]) => Promise<RevisionSet>;
+  /** The source's sequence before those rows were read, if it is known. */
+  startSeq: number | undefined;
+  /** Is called if leaves up to this sequence were read in place of earlier revisions. */
+  onReplaced?: (seq: number) => void;
+}
+
 interface CurrentLeavesOptions extends RefreshOptions {
   source: TreeSource;
 }
 
-/** Belongs to one batch. */
-export class CurrentLeaves {
+/** Returns `undefined` for a server, which is asked with `latest=true` instead. */
+export function followEdits(source: PouchSource, options: RefreshOptions): Refresh | undefined {
+  if (!hasRevisionTrees(source)) return undefined;
+  const currentLeaves = new CurrentLeaves({ ...options, source });
+  return (read) => currentLeaves.refresh(read);
+}
+
+function hasRevisionTrees(source: PouchSource): source is TreeSource {
+  return Boolean(source.hasRevisionTrees);
+}
+
+/** Belongs to the documents of one read. */
+class CurrentLeaves {
   readonly #options: CurrentLeavesOptions;
   /** The leaves that the feed has listed, or that were read since. Most batches never need it. */
   #knownLeaves: RevisionSet | undefined;
@@ -107,18 +131,17 @@ export class CurrentLeaves {
       if (document.leaves.length > leaves.length) grown.push(document);
       return [document];
     };
-    const edited = await pMap(documents, lookUp, { concurrency: MAX_CONCURRENT_TREE_READS });
+    const edited = await pLimit(MAX_CONCURRENT_TREE_READS).map(documents, lookUp);
     return this.#withoutPulled(edited.flat(), grown);
   }
 
   /** A document that has more leaves than before may have got them from the target. */
   async #withoutPulled(edited: DocLeaves[], grown: DocLeaves[]): Promise<DocLeaves[]> {
     if (grown.length === 0) return edited;
-    const { missing, failed } = await this.#options.compare(grown);
+    const missing = await this.#options.compare(grown);
     return edited.map((document) => {
       const { id } = document;
-      const isCompared = grown.includes(document) && !failed.some((row) => row.id === id);
-      return isCompared ? { id, leaves: missing.revisionsOf(id) } : document;
+      return grown.includes(document) ? { id, leaves: missing.revisionsOf(id) } : document;
     });
   }
 
@@ -129,8 +152,7 @@ export class CurrentLeaves {
     const selected = isFiltered ? await this.#select(leaves) : leaves;
     // A local `bulkGet` without documents never settles.
     const results = selected.length > 0 ? await source.readRevisions(selected, !isFiltered) : [];
-    const outcomeOf = matchByDocument(results, selected);
-    return toResult(leaves.map((revision) => ({ revision, outcome: outcomeOf(revision) })));
+    return toResult(matchByDocument(results, selected)(leaves));
   }
 
   /** Returns the leaves that the replication's feed now lists. */

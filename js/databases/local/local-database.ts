@@ -1,10 +1,11 @@
 // A database on this device. It is only accessed through the methods of its PouchDB instance, with
 // workarounds for the faults of the local adapters.
 import pLimit, { type LimitFunction } from 'p-limit';
-import pMap from 'p-map';
 import { hasStatus } from '../../core/errors.ts';
 import type { Log } from '../../core/log.ts';
+import { isMainThread, yieldToEventLoop } from '../../platform/environment.ts';
 import { captureZone } from '../../platform/timers.ts';
+import { splitIntoSafeWrites } from '../../pouchdb-internals/adapters/attachment-storage.ts';
 import {
   assertSameDatabase,
   isKnownToBeDeleted,
@@ -14,16 +15,18 @@ import {
   runningReopen,
 } from '../../pouchdb-internals/adapters/idb-recovery.ts';
 import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.ts';
-import { guardLevelChanges } from '../../pouchdb-internals/adapters/level-changes.ts';
+import { guardLevelChanges, usesLevelDb } from '../../pouchdb-internals/adapters/level-changes.ts';
 import { rejectIfLost } from '../../pouchdb-internals/adapters/lost-calls.ts';
 import { isOpenInOtherTab } from '../../pouchdb-internals/adapters/per-tab-sequences.ts';
 import type { MethodName } from '../../pouchdb-internals/builtin-code.ts';
 import { IndexPause } from '../../pouchdb-internals/indexes.ts';
 import type { PouchInstance, RevisionRoot } from '../../pouchdb-internals/members.ts';
 import { bulkGetWithHistories, getRawReader, isWrapped } from '../../pouchdb-internals/wrappers.ts';
+import { matchByDocument } from '../../protocol/bulk-get-results.ts';
 import { generationOf } from '../../protocol/revisions.ts';
 import { seqNumber } from '../../protocol/sequences.ts';
 import type {
+  BulkDocsResult,
   BulkGetResult,
   BulkGetRow,
   DatabaseInfo,
@@ -33,27 +36,16 @@ import type {
   RevsDiff,
   RevsDiffRequest,
   Seq,
+  WholeDocument,
 } from '../../protocol/types.ts';
-import { fromCallback } from '../../util/async.ts';
+import { fromCallback, throwIfAborted } from '../../util/async.ts';
 import { getProperty } from '../../util/guards.ts';
 import { withLock } from '../../util/web-locks.ts';
-import { BaseDatabase } from '../common/base-database.ts';
-import type { ChangesReader, FeedOptions } from '../common/changes-reader.ts';
-import type {
-  DownloadContext,
-  Downloader,
-  DownloaderOptions,
-  Refresh,
-  RefreshOptions,
-} from '../common/downloader.ts';
-import type { TransferSettings, WriteFunction } from '../common/write.ts';
-import { PouchChangesReader } from '../pouch/pouch-changes-reader.ts';
-import { PouchDownloader } from '../pouch/pouch-downloader.ts';
+import { type FetchResult, toResult } from '../common/fetch-result.ts';
+import type { WriteRequest } from '../common/write.ts';
+import { Database } from '../database.ts';
 import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.ts';
-import type { Source, SourceTrees } from '../source.ts';
-import type { Target } from '../target.ts';
-import { CurrentLeaves, MAX_CONCURRENT_TREE_READS, type TreeEntry } from './current-leaves.ts';
-import { createLocalWrite, createSliceQueue } from './local-calls.ts';
+import { MAX_CONCURRENT_TREE_READS, type TreeEntry } from './current-leaves.ts';
 import { LocalDiff } from './local-diff.ts';
 import { PendingWrites } from './pending-writes.ts';
 import { WriteGate } from './write-gate.ts';
@@ -67,14 +59,21 @@ export const MAX_LOCAL_DOC_IDLE_MS = 15_000;
 /** The queue of writes for each instance of the `indexeddb` adapter. */
 const writeQueues = new WeakMap<PouchInstance, LimitFunction>();
 
-export class LocalDatabase extends BaseDatabase implements Source, Target, PouchSource {
+export class LocalDatabase extends Database implements PouchSource {
   readonly isRemote = false;
+  readonly liveness = undefined;
+  /**
+   * Whether the adapter may run one statement at a time, as those for SQLite do. An app's read then
+   * waits for all earlier calls, which take three statements for each document. So diffs and writes
+   * are divided into slices of PouchDB's batch size, which take turns.
+   */
+  readonly isSerial = !usesIndexedDb(this.pouch) && !usesLevelDb(this.pouch);
   readonly pendingWrites = new PendingWrites();
   readonly writeGate = new WriteGate();
   readonly #indexPause = new IndexPause(this.pouch, () => this.updateSeq());
   /** The listeners of the app's own `db.changes()` run in the zone of a write. */
   readonly #runInZone = captureZone();
-  readonly #enqueueSlice = createSliceQueue(this.pouch);
+  readonly #enqueueSlice = this.isSerial ? pLimit(1) : undefined;
   readonly #diff = new LocalDiff(
     this.pouch,
     (operation) => this.call(operation),
@@ -84,6 +83,11 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
   constructor(pouch: PouchInstance, log: Log) {
     super(pouch, log);
     guardLevelChanges(pouch);
+  }
+
+  /** Whether a large write would block a page, or the app's own reads. */
+  get needsSmallWrites(): boolean {
+    return isMainThread || this.isSerial;
   }
 
   /** Whether each tab has its own sequence counter. See per-tab-sequences.ts. */
@@ -162,18 +166,10 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     return this.call(() => this.pouch.info());
   }
 
-  async stableSeq(seq: Seq): Promise<Seq | undefined> {
+  override async stableSeq(seq: Seq): Promise<Seq | undefined> {
     if (!this.hasPerTabSequences) return seq;
     if (await isOpenInOtherTab(this.pouch.name)) return undefined;
     return Math.min(seqNumber(seq), await this.updateSeq());
-  }
-
-  openFeed(options: FeedOptions): ChangesReader {
-    return new PouchChangesReader({ ...options, source: this });
-  }
-
-  createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader {
-    return new PouchDownloader({ ...context, source: this }, options);
   }
 
   revsDiff(request: RevsDiffRequest, signal?: AbortSignal): Promise<RevsDiff> {
@@ -215,7 +211,11 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     return results;
   }
 
-  async readUntransformed({ id, rev }: RevisionRef): Promise<Doc | undefined> {
+  async readDocuments(revisions: RevisionRef[]): Promise<FetchResult> {
+    return toResult(matchByDocument(await this.readRevisions(revisions), revisions)(revisions));
+  }
+
+  override async readUntransformed({ id, rev }: RevisionRef): Promise<Doc | undefined> {
     const { pouch } = this;
     // PouchDB's `bulkGet` calls `get`.
     const methods: MethodName[] = ['get', 'bulkGet', 'getAttachment'];
@@ -225,26 +225,43 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     return read.catch(this.log.ignoreFailureOf('Reading a revision'));
   }
 
-  async readCurrent(ids: string[]): Promise<Doc[]> {
+  override async readCurrent(ids: string[]): Promise<Doc[]> {
     const read = async (id: string) => (await getIfExists(this.pouch, id)) ?? [];
-    return (await pMap(ids, read, { concurrency: MAX_CONCURRENT_TREE_READS })).flat();
+    return (await pLimit(MAX_CONCURRENT_TREE_READS).map(ids, read)).flat();
   }
 
+  /** Gives the app's first query time to return with what was written. */
   waitForFirstQuery(signal: AbortSignal): Promise<void> {
     return this.#indexPause.waitForFirstQuery(signal);
   }
 
+  /** Makes the next write wait until the app's queries have seen the earlier ones, or have timed out. */
   restartIndexPause(signal: AbortSignal): void {
     this.#indexPause.restart(signal);
   }
 
-  createWrite({ options }: TransferSettings): WriteFunction {
-    return createLocalWrite(this.pouch, {
-      indexPause: this.#indexPause,
-      writeGate: this.writeGate,
-      enqueueSlice: this.#enqueueSlice,
-      bulkDocs: (docs) => this.callWrite(prepareBulkDocs(this, docs, options)),
-    });
+  /** Calls `bulkDocs` without its wrappers, once the app's index and other reads have had their turn. */
+  async write(documents: WholeDocument[], request: WriteRequest): Promise<BulkDocsResult[]> {
+    const { signal, restoreAttachments, skipsIndexPause, onBegin } = request;
+    const results: BulkDocsResult[][] = [];
+    const bulkDocs = (docs: Doc[]) => this.callWrite(prepareBulkDocs(this, docs, request));
+    const writeOrRestore = (docs: Doc[]) =>
+      bulkDocs(docs).catch(async (error: unknown) => {
+        // 412 is `missing_stub`: a stored leaf whose data is lost would become the winner.
+        if (!hasStatus(error, 412) || !(await restoreAttachments(docs, signal))) throw error;
+        return bulkDocs(docs);
+      });
+    const write = async () => {
+      throwIfAborted(signal);
+      onBegin?.();
+      await yieldToEventLoop();
+      for (const docs of splitIntoSafeWrites(this.pouch, documents))
+        results.push(await writeOrRestore(docs));
+      if (!skipsIndexPause) this.#indexPause.recordWrite(documents.flat(), signal);
+    };
+    await this.#indexPause.wait();
+    await this.writeGate.run(() => this.#enqueueSlice?.(write) ?? write(), signal);
+    return results.flat();
   }
 
   getCheckpoint(id: string): Promise<Doc> {
@@ -255,13 +272,8 @@ export class LocalDatabase extends BaseDatabase implements Source, Target, Pouch
     await this.callWrite(() => this.pouch.put(doc), MAX_LOCAL_DOC_IDLE_MS);
   }
 
-  get revisionTrees(): SourceTrees | undefined {
-    return this.pouch._getRevisionTree === undefined ? undefined : this;
-  }
-
-  followEdits(options: RefreshOptions): Refresh {
-    const currentLeaves = new CurrentLeaves({ ...options, source: this });
-    return (read) => currentLeaves.refresh(read);
+  get hasRevisionTrees(): boolean {
+    return this.pouch._getRevisionTree !== undefined;
   }
 
   /**

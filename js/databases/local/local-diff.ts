@@ -27,7 +27,7 @@ export class LocalDiff {
   /** The diff of a batch ends before the next one starts, because its download waits for it. */
   readonly #enqueueDiff = pLimit(1);
 
-  /** @param enqueueSlice - From `createSliceQueue`. */
+  /** @param enqueueSlice - Set if the calls have to take turns with those for writes. */
   constructor(pouch: PouchInstance, call: Call, enqueueSlice: LimitFunction | undefined) {
     this.#pouch = pouch;
     this.#call = call;

@@ -19,10 +19,14 @@ import {
   withWrappers,
 } from '../../pouchdb-internals/wrappers.ts';
 import { findRejections, uploadedAttachmentsOf } from '../../protocol/bulk-docs.ts';
-import { parseBulkGetResults } from '../../protocol/bulk-get-results.ts';
+import {
+  matchByDocument,
+  parseBulkGetResults,
+  type RevisionRead,
+} from '../../protocol/bulk-get-results.ts';
 import { parseRevsDiff } from '../../protocol/diff-result.ts';
-import { isDesignDocId } from '../../protocol/paths.ts';
 import type {
+  BulkDocsResult,
   BulkGetResult,
   DatabaseInfo,
   Doc,
@@ -42,22 +46,13 @@ import {
 } from '../../util/async.ts';
 import { clone } from '../../util/clone.ts';
 import { getProperty, isRecord, isString } from '../../util/guards.ts';
-import { totalJsonLength } from '../../util/json.ts';
+import { chunksOf } from '../../util/lists.ts';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../util/url.ts';
-import { BaseRemoteDatabase } from '../common/base-database.ts';
-import type { ChangesReader, FeedOptions } from '../common/changes-reader.ts';
-import type { DownloadContext, Downloader, DownloaderOptions } from '../common/downloader.ts';
+import { type FetchResult, toResult } from '../common/fetch-result.ts';
 import { createObservedAdapter } from '../common/private-adapter.ts';
-import type { TransferSettings, WriteFunction, WriteTally } from '../common/write.ts';
-import { PouchChangesReader } from '../pouch/pouch-changes-reader.ts';
-import { PouchDownloader } from '../pouch/pouch-downloader.ts';
+import type { WriteRequest } from '../common/write.ts';
+import { RemoteDatabase } from '../database.ts';
 import { type PouchSource, prepareBulkDocs } from '../pouch/pouch-source.ts';
-import type { RemoteDatabase } from '../remote-database.ts';
-import type { Source } from '../source.ts';
-import type { Target } from '../target.ts';
-
-/** Several of PouchDB's batches share an upload up to this size, a quarter of nginx's default limit. */
-const MAX_JOINED_UPLOAD_BYTES = 250_000;
 
 /** How long to wait for requests whose results are not needed. PouchDB has no timeouts. */
 const MAX_OPTIONAL_WAIT_MS = 5_000;
@@ -71,14 +66,11 @@ const THROTTLED_DELAY_MS = 200;
 /** How long results are delayed, so that one throttled request does not slow a sync for good. */
 const THROTTLED_PERIOD_MS = 10_000;
 
-export class PlainDatabase
-  extends BaseRemoteDatabase
-  implements Source, Target, RemoteDatabase, PouchSource
-{
+export class PlainDatabase extends RemoteDatabase implements PouchSource {
   /** Why the planned route is not used. */
   readonly reason: string;
   readonly liveness: Liveness;
-  readonly needsSequentialRequests = true;
+
   /**
    * PouchDB's HTTP adapter, if the database has it. Writes call it directly, because the public
    * methods hide whether a write is confirmed: its status, and every result without an `error`.
@@ -181,14 +173,6 @@ export class PlainDatabase
     return parseRevsDiff(diff, request, this.#contextOf('Comparing revisions'));
   }
 
-  openFeed(options: FeedOptions): ChangesReader {
-    return new PouchChangesReader({ ...options, source: this });
-  }
-
-  createDownloader(context: DownloadContext, options: DownloaderOptions): Downloader {
-    return new PouchDownloader({ ...context, source: this }, options);
-  }
-
   readRevisions(revisions: RevisionRef[]): Promise<BulkGetResult[]> {
     const bulkGet: Method<'bulkGet'> = async (query) => {
       const response = await this.call(() => withoutWrappers(this.pouch, 'bulkGet')(query));
@@ -198,17 +182,44 @@ export class PlainDatabase
     return bulkGetWithHistories(this.pouch, { docs: revisions, revs: true, latest: true }, bulkGet);
   }
 
-  createWrite({ options }: TransferSettings): WriteFunction {
-    return async (tally, { signal }) => {
-      for (const upload of splitIntoUploads(tally.documents, options.batch_size)) {
-        throwIfAborted(signal);
-        const docs = (await tally.select(upload)).flat();
-        if (docs.length === 0 || tally.hasFailed) continue;
-        if (this.#adapter && this.isUnmodified('bulkDocs'))
-          await this.#upload(this.#adapter, docs, tally);
-        else tally.recordResponse(docs, await this.#write(prepareBulkDocs(this, docs, options)));
-      }
-    };
+  /** @param batchSize - The app's `batch_size`, if it has set one. */
+  async readDocuments(
+    revisions: RevisionRef[],
+    batchSize: number | undefined,
+    signal: AbortSignal,
+  ): Promise<FetchResult> {
+    // If the app's own `bulkGet` omits a revision from a call of the usual size, that is on purpose.
+    const usualCount = Math.max(batchSize ?? 0, BUILTIN_BATCH_SIZE);
+    const maxCredibleCount = this.isUnmodified('bulkGet') ? 1 : usualCount;
+    return toResult(await this.#readWithOmitted(revisions, maxCredibleCount, signal));
+  }
+
+  /** A gateway may limit the number of results, so what a larger call omits is requested again. */
+  async #readWithOmitted(
+    revisions: RevisionRef[],
+    maxCredibleCount: number,
+    signal: AbortSignal,
+  ): Promise<RevisionRead[]> {
+    throwIfAborted(signal);
+    const reads = matchByDocument(await this.readRevisions(revisions), revisions)(revisions);
+    if (revisions.length <= maxCredibleCount) return reads;
+    const omitted = reads.filter(({ outcome }) => outcome.type === 'omitted');
+    const results = reads.filter(({ outcome }) => outcome.type !== 'omitted');
+    for (const half of chunksOf(omitted, Math.ceil(omitted.length / 2) || 1)) {
+      const again = half.map(({ revision }) => revision);
+      results.push(...(await this.#readWithOmitted(again, maxCredibleCount, signal)));
+    }
+    return results;
+  }
+
+  /** Calls `bulkDocs` without its wrappers. */
+  async write(documents: WholeDocument[], request: WriteRequest): Promise<BulkDocsResult[]> {
+    const docs = documents.flat();
+    throwIfAborted(request.signal);
+    if (!this.#adapter || !this.isUnmodified('bulkDocs'))
+      return this.#write(prepareBulkDocs(this, docs, request));
+    const results = await this.#post(this.#adapter, docs.map(copyForUpload), false);
+    return findRejections(results, docs, this.#contextOf('Writing documents'));
   }
 
   getCheckpoint(id: string): Promise<Doc> {
@@ -232,12 +243,6 @@ export class PlainDatabase
 
   #write<T>(operation: () => Promise<T>): Promise<T> {
     return this.call(() => this.#runInZone(operation));
-  }
-
-  async #upload(adapter: PouchInstance, docs: Doc[], tally: WriteTally): Promise<void> {
-    const results = await this.#post(adapter, docs.map(copyForUpload), false);
-    const rejections = findRejections(results, docs, this.#contextOf('Writing documents'));
-    tally.recordResponse(docs, rejections);
   }
 
   #post(adapter: PouchInstance, docs: NewDoc[], newEdits: false | undefined): Promise<unknown> {
@@ -287,27 +292,4 @@ function copyForUpload(doc: Doc): Doc {
   if (copy._deleted) delete copy._attachments;
   if (copy._attachments) copy._attachments = Object.fromEntries(uploadedAttachmentsOf(copy));
   return copy;
-}
-
-/** Divides documents into PouchDB's batches, and joins those that are small. */
-function splitIntoUploads(
-  documents: WholeDocument[],
-  batchSize = BUILTIN_BATCH_SIZE,
-): WholeDocument[][] {
-  const uploads: { documents: WholeDocument[]; byteCount: number }[] = [];
-  for (let start = 0; start < documents.length; start += batchSize) {
-    const batch = documents.slice(start, start + batchSize);
-    const docs = batch.flat();
-    // With PouchDB, a design document validates the documents from the next batch on.
-    const staysAlone = docs.some((doc) => doc._attachments ?? isDesignDocId(doc._id));
-    const byteCount = staysAlone ? Infinity : totalJsonLength(docs);
-    const previous = uploads[uploads.length - 1];
-    if (previous && previous.byteCount + byteCount <= MAX_JOINED_UPLOAD_BYTES) {
-      previous.documents.push(...batch);
-      previous.byteCount += byteCount;
-    } else {
-      uploads.push({ documents: batch, byteCount });
-    }
-  }
-  return uploads.map((upload) => upload.documents);
 }

@@ -15,7 +15,6 @@ import {
 } from '../../protocol/changes.ts';
 import type { FeedRow, Seq } from '../../protocol/types.ts';
 import { totalJsonLength } from '../../util/json.ts';
-import { ReadSizer } from '../common/read-sizer.ts';
 import { type PouchSource, queryChanges } from './pouch-source.ts';
 
 /** The target size of a query with bodies. It fits a full query of ordinary documents. */
@@ -23,6 +22,9 @@ const TARGET_QUERY_BYTES = 1_000_000;
 
 /** Rows of the first query with bodies. They are few, because they may be large. */
 const FIRST_QUERY_ROWS = 10;
+
+/** The documents may suddenly become much larger. */
+const MAX_FITTING_ROWS = 250;
 
 export interface PageQueryOptions {
   changesOptions: ChangesOptions;
@@ -51,13 +53,13 @@ export interface QueriedPage {
 
 export class PageQuery {
   readonly #options: PageQueryOptions;
-  /** `undefined` if only the number of rows is limited. */
-  readonly #sizer: ReadSizer | undefined;
+  /** How many rows are expected to fit into a query. `Infinity` if only their number is limited. */
+  #fittingRows: number;
 
   constructor(options: PageQueryOptions) {
     this.#options = options;
     const limitsBytes = includesDocs(options.changesOptions) && !options.ignoresBytes;
-    this.#sizer = limitsBytes ? new ReadSizer(TARGET_QUERY_BYTES, FIRST_QUERY_ROWS) : undefined;
+    this.#fittingRows = limitsBytes ? FIRST_QUERY_ROWS : Infinity;
   }
 
   /** Reads `maxRows` rows, or fewer at the end of the feed. */
@@ -65,15 +67,18 @@ export class PageQuery {
     const { changesOptions, maxQueryRows, filter, query } = this.#options;
     const page: QueriedPage = { changes: [], rowCount: 0, lastSeq: since };
     while (page.rowCount < maxRows) {
-      const fittingRows = this.#sizer?.fittingCount ?? Infinity;
-      const limit = Math.min(maxRows - page.rowCount, maxQueryRows, fittingRows);
+      const limit = Math.min(maxRows - page.rowCount, maxQueryRows, this.#fittingRows);
       const range = { since: page.lastSeq, limit, batch_size: limit, return_docs: true };
       const {
         results,
         last_seq: lastSeq,
         emitted = results,
       } = await query({ ...changesOptions, ...range });
-      this.#sizer?.record(emitted.length, totalJsonLength(emitted));
+      if (this.#fittingRows < Infinity && emitted.length > 0) {
+        const rowBytes = totalJsonLength(emitted) / emitted.length;
+        const rows = Math.round(TARGET_QUERY_BYTES / rowBytes);
+        this.#fittingRows = Math.min(Math.max(1, rows), MAX_FITTING_ROWS);
+      }
       for (const change of emitted.filter(filter)) page.changes.push(change);
       page.rowCount += results.length;
 

@@ -11,11 +11,12 @@ import { withoutWrappers } from '../../pouchdb-internals/wrappers.ts';
 import type { BulkDocsResult, BulkGetResult, Doc, RevisionRef } from '../../protocol/types.ts';
 import { clone } from '../../util/clone.ts';
 import type { Database } from '../database.ts';
-import type { Source } from '../source.ts';
 
-export interface PouchSource extends Source {
+export interface PouchSource extends Database {
   /** Only a local database can have a sequence counter for each tab. See per-tab-sequences.ts. */
   readonly hasPerTabSequences?: boolean;
+  /** Whether the database shows the whole history of its documents, as every local adapter does. */
+  readonly hasRevisionTrees?: boolean;
   /**
    * Calls the PouchDB instance.
    *

@@ -1,11 +1,12 @@
 // Tells the `logger` when options that were set for PouchDB's replicator have slowed the plugin down.
 // They are still obeyed, because they may protect a server.
-import { BUILTIN_BATCH_SIZE } from '../../core/options.ts';
-import { FIRST_PAGE_ROWS } from '../../databases/common/changes-reader.ts';
+import { BUILTIN_BATCH_SIZE, requestedBatchSize } from '../../core/options.ts';
 import { serverOf } from '../../databases/open.ts';
-import { requestedBatchSize } from '../../pipeline/batch-limits.ts';
-import { type ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.ts';
 import type { CallDirection, Extension } from '../../replication/extension.ts';
+
+/** The changes in a batch without these options. */
+const OWN_BATCH_SIZE = 1_000;
 
 /** Fewer batches cost too few round trips to mention. */
 const MIN_BACKLOG_BATCHES = 3;
@@ -18,15 +19,15 @@ export const advice: Extension = {
   attach({ context, direction }) {
     const { source, target, options, log } = context;
     const batchSize = requestedBatchSize(options) ?? Infinity;
-    // The plain route can be faster with a large `batch_size` than without one.
+    // Without the engine, a size above PouchDB's makes little difference.
     const isPlanned = Boolean(serverOf(source) ?? serverOf(target));
-    const isSmall = isPlanned ? batchSize < FIRST_PAGE_ROWS : batchSize <= BUILTIN_BATCH_SIZE;
+    const isSmall = isPlanned ? batchSize < OWN_BATCH_SIZE : batchSize <= BUILTIN_BATCH_SIZE;
     if (!isSmall || !(source.isRemote || target.isRemote)) return undefined;
 
     const minChangeCount = Math.max(MIN_BACKLOG_BATCHES * batchSize, BUILTIN_BATCH_SIZE);
     let changeCount = 0;
     return {
-      beforeBatch(page) {
+      batchBegun({ page }) {
         // Only the batches of a backlog are full.
         changeCount = page.changes.length === batchSize ? changeCount + batchSize : 0;
         if (changeCount < minChangeCount || warnedDirections.has(direction)) return;

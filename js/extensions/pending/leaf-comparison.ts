@@ -4,20 +4,22 @@
 import { isDenial, throwIfSet } from '../../core/errors.ts';
 import { StatsCollector } from '../../core/stats.ts';
 import { isPlainRemote } from '../../databases/open.ts';
-import type { Batch } from '../../pipeline/batch.ts';
-import type { TransferContext } from '../../pipeline/context.ts';
-import { HookList, type Hooks } from '../../pipeline/hooks.ts';
-import { Pipeline } from '../../pipeline/pipeline.ts';
-import { createStages, type Stages } from '../../pipeline/stages.ts';
 import type { ReplicateOptions } from '../../pouchdb-internals/members.ts';
 import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.ts';
 import { RevisionSet } from '../../protocol/revision-set.ts';
 import { leavesOfAll, revisionOf, withLeaves } from '../../protocol/revisions.ts';
 import { seqNumber } from '../../protocol/sequences.ts';
-import type { Change, Doc, FeedRow, RevisionRef, Seq } from '../../protocol/types.ts';
+import type { Change, FeedRow, RevisionRef, Seq } from '../../protocol/types.ts';
 import type { Options } from '../../public-types.ts';
-import { createChildController } from '../../util/async.ts';
-import { getString } from '../../util/guards.ts';
+import { EventStream } from '../../transfer/events.ts';
+import {
+  failedIdOf,
+  findMissing,
+  standaloneContextOf,
+  startTransfer,
+} from '../../transfer/transfer.ts';
+import type { Batch, Observer, TransferContext } from '../../transfer/types.ts';
+import { createChildController, createDeferred, Notifier } from '../../util/async.ts';
 import { selectUnsaved } from './never-pending.ts';
 import { deniedRevisions, PushTracker } from './push-tracker.ts';
 import type { RemoteState } from './remote-state.ts';
@@ -27,6 +29,8 @@ import type { RemoteState } from './remote-state.ts';
  * writes continuously.
  */
 const MAX_TAIL_READS = 10;
+
+const NOTHING_MISSING: DiffResult = { missing: new RevisionSet(), failed: [] };
 
 export interface ComparisonParams {
   remoteState: RemoteState;
@@ -47,8 +51,7 @@ export interface ComparisonParams {
   deniedUpToSeq?: number;
   /** Transfer the revisions that are missing. */
   repair?: boolean;
-  /** Returns further hooks for that transfer. */
-  createHooks?: (context: Omit<TransferContext, 'hooks'>) => Hooks;
+
   /** Receives changes with only their missing leaves, and returns those that must not be repaired. */
   findWithheld?: (missing: Change[]) => Promise<Withheld[]>;
   onBatch?: (batch: ComparedBatch) => Promise<void>;
@@ -91,83 +94,89 @@ export async function compareLeaves(params: ComparisonParams): Promise<Compariso
 
 class LeafComparison {
   readonly #params: ComparisonParams;
-  readonly #stages: Stages;
-  readonly #pipeline: Pipeline;
+  readonly #context: TransferContext;
   /** `undefined` unless the direction is `push`. */
   readonly #tracker: PushTracker | undefined;
   /** Becomes false at a document that fails, because no later one may pass it. */
   #repairs: boolean;
 
   constructor(params: ComparisonParams) {
-    const { remoteState, pluginOptions, ids, isConfirmed, onRow, range, repair, signal } = params;
+    const { remoteState, pluginOptions, options, range, repair } = params;
     const { local, remote } = remoteState;
     const isPush = params.direction === 'push';
-    const settings = {
-      source: isPush ? local : remote,
-      target: isPush ? remote : local,
-      options: { ...params.options, live: false, continuous: false },
+    this.#params = params;
+    this.#repairs = repair ?? false;
+    this.#tracker = isPush ? new PushTracker(remoteState, options, range?.from ?? 0) : undefined;
+    this.#context = standaloneContextOf(isPush ? local : remote, isPush ? remote : local, {
+      options,
       pluginOptions,
       // Its requests do not count in the statistics of any replication.
       stats: new StatsCollector(),
       log: local.log.child('comparison'),
-      // A comparison has no second attempt with smaller requests.
-      hasBuiltinLimits: isPlainRemote(remote),
+      events: new EventStream([{ quorumMissed: () => this.#tracker?.handleLostQuorum() }]),
+    });
+  }
+
+  async run(): Promise<ComparisonResult> {
+    const { ids, range, remoteState, isConfirmed, onRow, onBatch } = this.#params;
+    // This pass cannot advance the watermark if it leaves out documents, or once another tab may
+    // have written at earlier sequences.
+    let canAdvance = !ids && (await remoteState.local.stableSeq(0)) !== undefined;
+    let diff: DiffResult = NOTHING_MISSING;
+    const ended = createDeferred<ComparisonResult>();
+
+    const finishBatch = async (batch: Batch) => {
+      const lastSeq = range ? Math.min(seqNumber(batch.lastSeq), range.to) : batch.lastSeq;
+      const changes = range
+        ? batch.changes.filter(({ seq }) => seqNumber(seq) <= range.to)
+        : batch.changes;
+      const stableSeq = this.#tracker && (await remoteState.local.stableSeq(lastSeq));
+      canAdvance &&= stableSeq !== undefined;
+      const batchDiff = changes.length > 0 ? diff : NOTHING_MISSING;
+      const found = await this.#compareBatch(
+        batchDiff,
+        changes,
+        canAdvance ? stableSeq : undefined,
+      );
+      await onBatch?.({ ...found, changes, pending: batch.isEnd ? 0 : batch.pending });
+      if (!batch.isEnd && lastSeq !== range?.to) return;
+      ended.resolve({ isTruncated: batch.isTruncated ?? false });
+      // The caller aborts the rest of the feed.
+      await new Notifier().wait(this.#params.signal);
     };
-    const since = range?.from ?? 0;
-    this.#params = params;
-    this.#repairs = repair ?? false;
-    this.#tracker = isPush ? new PushTracker(remoteState, settings.options, since) : undefined;
-    // Without checkpoints, only a missing quorum causes a doubt.
-    const ownHooks = { onDoubt: () => this.#tracker?.handleLostQuorum() };
-    const hooks = new HookList([ownHooks, params.createHooks?.(settings) ?? {}]);
-    const context = { ...settings, hooks };
-    this.#stages = createStages(context);
-    this.#pipeline = new Pipeline({
-      context,
-      stages: this.#stages,
-      since,
-      isDiffOnly: !repair,
+    const running = startTransfer({
+      ...this.#transferOptions,
+      task: 'compare',
+      since: range?.from ?? 0,
       needsDocs: onRow !== undefined,
       selectRow(row) {
         onRow?.(row);
         return (ids?.has(row.id) ?? true) && !isConfirmed?.(row);
       },
-      feed: { maxTailReads: isPush ? MAX_TAIL_READS : Infinity },
-      signal,
+      feed: { maxTailReads: this.#tracker ? MAX_TAIL_READS : Infinity },
+    }).run({
+      compared: (_batch, result) => void (diff = result),
+      // Nothing behind a failure was compared, so it must not count as missing or denied.
+      finishBatch: async (batch, _progress, failure) => (failure ? undefined : finishBatch(batch)),
     });
+    await Promise.race([ended.promise, running]);
+    return ended.promise;
   }
 
-  async run(): Promise<ComparisonResult> {
-    const { ids, range, remoteState, onBatch } = this.#params;
-    // This pass cannot advance the watermark if it leaves out documents, or once another tab may
-    // have written at earlier sequences.
-    let canAdvance = !ids && (await remoteState.local.stableSeq(0)) !== undefined;
-    while (true) {
-      const batch = await this.#pipeline.nextBatch();
-      const { page } = batch;
-      const lastSeq = range ? Math.min(seqNumber(page.lastSeq), range.to) : page.lastSeq;
-      const changes = range
-        ? page.changes.filter(({ seq }) => seqNumber(seq) <= range.to)
-        : page.changes;
-      const stableSeq = this.#tracker && (await remoteState.local.stableSeq(lastSeq));
-      canAdvance &&= stableSeq !== undefined;
-
-      const found = await this.#compareBatch(batch, changes, canAdvance ? stableSeq : undefined);
-      await onBatch?.({ ...found, changes, pending: page.isEnd ? 0 : page.pending });
-      if (page.isEnd || lastSeq === range?.to) return { isTruncated: page.isTruncated ?? false };
-      batch.finish();
-    }
+  /** A comparison has no second attempt, so on the plain route it starts with small requests. */
+  get #transferOptions() {
+    const { remoteState, signal } = this.#params;
+    const care = isPlainRemote(remoteState.remote) ? 'always' : 'none';
+    return { context: this.#context, care, signal } as const;
   }
 
   async #compareBatch(
-    batch: Batch,
+    diff: DiffResult,
     changes: Change[],
     stableSeq: Seq | undefined,
   ): Promise<Pick<ComparedBatch, 'present' | 'missing' | 'withheldIds'>> {
     const { deniedUpToSeq = 0 } = this.#params;
-    const diff = await batch.diff();
-    // Nothing behind that document was compared, so it must not count as missing or denied.
-    throwIfSet(diff.failed[0]);
+
     const lacking = new RevisionSet(unconfirmedLeaves(changes, diff));
     const present = leavesOfAll(changes).filter((leaf) => !lacking.has(leaf));
     const withheld = await this.#findWithheld(changes, diff);
@@ -180,25 +189,28 @@ class LeafComparison {
     if (lacking.isEmpty) return { present, missing: [], withheldIds };
     const passed = changes.filter(({ seq }) => seqNumber(seq) <= deniedUpToSeq);
     await this.#tracker?.recordDenied(unconfirmedLeaves(passed, diff));
-    if (this.#repairs) await this.#transferMissing(batch, withheldIds);
+    if (this.#repairs)
+      await this.#transferMissing(
+        changes.filter(({ id }) => lacking.hasDocument(id) && !withheldIds.has(id)),
+      );
     const unconfirmed = changes.filter(({ id }) => lacking.hasDocument(id) && !goneIds.has(id));
     const missing = await this.#compareAgain(unconfirmed);
     return { present, missing, withheldIds };
   }
 
-  async #transferMissing(batch: Batch, withheldIds: Set<string>): Promise<void> {
-    const store = async (fetched: Doc[]) => {
-      const docs = fetched.filter(({ _id }) => !withheldIds.has(_id));
-      if (docs.length === 0) return;
-      const { fatalError, results } = await batch.write(docs);
+  async #transferMissing(list: Change[]): Promise<void> {
+    const store: Observer['store'] = async ({ docs }, write) => {
+      const { fatalError, results } = await write();
       await this.#tracker?.recordDenied(deniedRevisions(docs.map(revisionOf), results));
       throwIfSet(fatalError);
     };
-    await batch.transfer(store).catch((error: unknown) => {
-      // Such documents are reported as still missing, and must not end the comparison.
-      if (!isDenial(error) && getString(error, 'id') === undefined) throw error;
-      this.#repairs = false;
-    });
+    await startTransfer({ ...this.#transferOptions, task: 'copy', list })
+      .run({ store })
+      .catch((error: unknown) => {
+        // Such documents are reported as still missing, and must not end the comparison.
+        if (!isDenial(error) && failedIdOf(error) === undefined) throw error;
+        this.#repairs = false;
+      });
   }
 
   async #findWithheld(changes: Change[], { missing }: DiffResult): Promise<Withheld[]> {
@@ -216,9 +228,8 @@ class LeafComparison {
    */
   async #compareAgain(unconfirmed: Change[]): Promise<RevisionRef[]> {
     const { remoteState } = this.#params;
-    const secondDiff = await this.#stages.diff(unconfirmed, this.#params.signal);
-    throwIfSet(secondDiff.failed[0]);
-    const missing = unconfirmedLeaves(unconfirmed, secondDiff);
+    const stillMissing = await findMissing(this.#context, unconfirmed, this.#params.signal);
+    const missing = leavesOfAll(unconfirmed).filter((leaf) => stillMissing.has(leaf));
     if (!this.#tracker) return this.#withoutLocalAncestors(missing);
     await this.#tracker.recordPresent(unconfirmed, missing);
     return selectUnsaved(remoteState.local, await remoteState.recordStore(), missing);

@@ -1,6 +1,6 @@
 // Reads the leaves of local documents. With an earlier snapshot, it only reads the revision trees of
 // those that have changed since.
-import pMap from 'p-map';
+import pLimit from 'p-limit';
 import { MAX_CONCURRENT_TREE_READS } from '../../databases/local/current-leaves.ts';
 import type { LocalDatabase } from '../../databases/local/local-database.ts';
 import { readLocalDoc } from '../../databases/local/plugin-docs.ts';
@@ -46,7 +46,7 @@ export async function takeLeafSnapshot(
     else unknownIds.add(id);
   }
   const read = async (id: string) => leavesById.set(id, await readLeaves(local, id));
-  await pMap(Array.from(unknownIds), read, { concurrency: MAX_CONCURRENT_TREE_READS });
+  await pLimit(MAX_CONCURRENT_TREE_READS).map(Array.from(unknownIds), read);
   return { seq, purgesRev, leavesById };
 }
 

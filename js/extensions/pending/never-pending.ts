@@ -1,6 +1,6 @@
 // Decides which of the revisions that the server lacks are reported to the app. The others stay
 // recorded as missing, because a watermark would otherwise claim that the server has them.
-import pMap from 'p-map';
+import pLimit from 'p-limit';
 import { MAX_CONCURRENT_TREE_READS } from '../../databases/local/current-leaves.ts';
 import type { LocalDatabase } from '../../databases/local/local-database.ts';
 import type { RevisionRef } from '../../protocol/types.ts';
@@ -27,9 +27,9 @@ export async function selectUnsaved(
   const candidates = missing.filter((leaf) => !records.missing.find(leaf)?.isDeniedDesignDoc);
   const hasKnownBody = ({ id, rev }: RevisionRef) => knownLeaves?.get(id)?.get(rev);
   const unknown = candidates.filter((leaf) => hasKnownBody(leaf) === undefined);
-  const lacksBody = await pMap(unknown, (leaf) => local.isLeafWithoutBody(leaf), {
-    concurrency: MAX_CONCURRENT_TREE_READS,
-  });
+  const lacksBody = await pLimit(MAX_CONCURRENT_TREE_READS).map(unknown, (leaf) =>
+    local.isLeafWithoutBody(leaf),
+  );
   const withoutBody = new Set(unknown.filter((_, index) => lacksBody[index]));
   return candidates.filter((leaf) => hasKnownBody(leaf) ?? !withoutBody.has(leaf));
 }

@@ -2,7 +2,7 @@
 // feed.
 import { isDenial } from '../../core/errors.ts';
 import type { WriteResult } from '../../databases/common/write.ts';
-import type { RemoteDatabase } from '../../databases/remote-database.ts';
+import type { RemoteDatabase } from '../../databases/database.ts';
 import type { FeedOptions } from '../../protocol/changes.ts';
 import { type DiffResult, unconfirmedLeaves } from '../../protocol/diff-result.ts';
 import { isDesignDocId } from '../../protocol/paths.ts';
@@ -34,17 +34,17 @@ export function deniedRevisions(
   return revisions.filter((revision) => isListedIn(denials, revision));
 }
 
-/** Whether another replication or tab may just have transferred one of these changes. */
-export async function mayServerHave(
+/** Returns the changes that another replication or tab may just have transferred. */
+export async function findRecorded(
   remoteState: RemoteState,
   pushOptions: FeedOptions,
   changes: Change[],
-): Promise<boolean> {
+): Promise<Change[]> {
   const recordStore = await remoteState.recordStore();
   const { chunkSeqs } = await recordStore.read();
-  if (chunkSeqs.length > MAX_CHUNKS_PER_EDIT) return true;
+  if (chunkSeqs.length > MAX_CHUNKS_PER_EDIT) return changes;
   const records = await new UploadRecordView(recordStore, scopeOf(pushOptions)).load();
-  return changes.some((change) => leavesOnServer(change, records).length > 0);
+  return changes.filter((change) => leavesOnServer(change, records).length > 0);
 }
 
 /** For each batch, call `recordDiff`, then `recordWrite` for each write, and then `advance`. */

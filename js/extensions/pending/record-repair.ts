@@ -2,13 +2,13 @@
 // so. They may have been synced without the plugin, or the records may have been discarded, or
 // written from the response of a stale replica. A push does not notice that, because its checkpoint
 // is past those changes. Nothing is uploaded here.
+import { StatsCollector } from '../../core/stats.ts';
 import { startTimeout, type Timer } from '../../platform/timers.ts';
 import { isLive, type ReplicateOptions } from '../../pouchdb-internals/members.ts';
-import { unconfirmedLeaves } from '../../protocol/diff-result.ts';
-import { RevisionSet } from '../../protocol/revision-set.ts';
-import { leavesOf, toDocLeaves } from '../../protocol/revisions.ts';
+import { groupRevisions, leavesOf } from '../../protocol/revisions.ts';
 import { scopeOf } from '../../protocol/scope.ts';
 import type { Options } from '../../public-types.ts';
+import { findMissing, standaloneContextOf } from '../../transfer/transfer.ts';
 import { onAbort } from '../../util/async.ts';
 import { compareLeaves } from './leaf-comparison.ts';
 import { selectUnsaved } from './never-pending.ts';
@@ -137,9 +137,12 @@ export class RecordRepair {
     const unsaved = await selectUnsaved(remoteState.local, recordStore, doubtful);
     if (unsaved.length === 0) return;
 
-    const rows = unsaved.map(toDocLeaves);
-    const diff = await remoteState.remote.createDiff()(rows, signal);
-    const unconfirmed = new RevisionSet(unconfirmedLeaves(rows, diff));
+    const { local, remote } = remoteState;
+    const context = standaloneContextOf(local, remote, {
+      stats: new StatsCollector(),
+      log: local.log,
+    });
+    const unconfirmed = await findMissing(context, groupRevisions(unsaved), signal);
     await recordStore.record({ present: unsaved.filter((revision) => !unconfirmed.has(revision)) });
   }
 

@@ -1,9 +1,9 @@
 // Keeps the upload records of one call true to its server. Both directions of a `sync` share it.
+import type { RemoteDatabase } from '../../databases/database.ts';
 import { loadCachedServer } from '../../databases/local/known-servers.ts';
 import type { LocalDatabase } from '../../databases/local/local-database.ts';
-import type { OpenServer } from '../../databases/open.ts';
-import type { Start } from '../../pipeline/hooks.ts';
 import type { DatabaseArgument } from '../../pouchdb-internals/members.ts';
+import type { Seq } from '../../protocol/types.ts';
 import type { ServerPair } from '../../replication/server-pair.ts';
 import { canonicalUrl } from '../../util/url.ts';
 import { UploadRecordStore } from './record-store.ts';
@@ -22,7 +22,9 @@ export async function findRecordStore(
 }
 
 /** An attempt of a push that has started. */
-export interface StartedPush extends Start {
+export interface StartedPush {
+  /** The sequence that both checkpoints have reached, or 0. */
+  checkpointSeq: Seq;
   /** `position` is the local sequence up to which the attempt is finished and recorded. */
   tracker: { readonly position: number };
   /** The upload records have covered all changes before those that it reads. */
@@ -43,7 +45,7 @@ export class RemoteState {
     return this.#pair.local;
   }
 
-  get remote(): OpenServer {
+  get remote(): RemoteDatabase {
     return this.#pair.remote;
   }
 

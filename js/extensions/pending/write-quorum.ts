@@ -1,5 +1,5 @@
 // Finds out whether a server has a write quorum again, so that its confirmations can be recorded.
-import type { RemoteDatabase } from '../../databases/remote-database.ts';
+import type { RemoteDatabase } from '../../databases/database.ts';
 import { isThrottled, mayBeOutage } from '../../http/error-classes.ts';
 
 /** Deleting a `_local` document that does not exist needs a quorum, and changes nothing. */

@@ -3,7 +3,6 @@
 // ever done so. A value that is not kept up to date is `null`.
 import { hasErrorClass } from '../../http/error-classes.ts';
 import type { Liveness } from '../../http/liveness.ts';
-import type { HookEvent, Hooks, Outcome } from '../../pipeline/hooks.ts';
 import { globals } from '../../platform/environment.ts';
 import { type EventEmitter, isLive } from '../../pouchdb-internals/members.ts';
 import { leavesOfAll } from '../../protocol/revisions.ts';
@@ -16,11 +15,12 @@ import {
   type CallDirection,
   pushOf,
 } from '../../replication/extension.ts';
+import type { Listeners, Outcome } from '../../transfer/events.ts';
 import { getString } from '../../util/guards.ts';
 import { hash } from '../../util/hash.ts';
 import { canonicalUrl } from '../../util/url.ts';
 import type { RemoteState } from '../pending/remote-state.ts';
-import { createMeterHooks } from './meter-hooks.ts';
+import { createMeterListeners } from './meter-listeners.ts';
 import { ProgressMeter } from './progress-meter.ts';
 import { loadStatus, type SavedStatus, saveStatus } from './saved-status.ts';
 import { combineEstimates, type Progress, UNKNOWN_PROGRESS } from './status-progress.ts';
@@ -140,44 +140,41 @@ export class StatusTracker {
     if (direction) this.#setState(direction, 'syncing');
   }
 
-  /** Returns the hooks that update the state, and the meter of the attempt's direction. */
-  attach(attempt: AttemptView): Hooks {
+  /** Returns the listeners that update the state, and the meter of the attempt's direction. */
+  attach(attempt: AttemptView): Listeners {
     const { replication } = attempt.direction;
     const { source, target } = attempt.context;
     const direction = this.#directions.find((candidate) => candidate.replication === replication);
     if (!direction) throw new RangeError('The direction is not tracked');
     this.#servers = [source, target].flatMap(({ liveness }) => liveness ?? []);
-    const meterHooks = createMeterHooks(attempt, direction.meter);
+    const meterListeners = createMeterListeners(attempt, direction.meter);
     return {
-      ...meterHooks,
-      afterDiff: (changes, diff) => {
-        meterHooks.afterDiff(changes, diff);
+      ...meterListeners,
+      compared: (event) => {
+        const { changes, diff } = event;
+        meterListeners.compared(event);
         if (!direction.isPush || diff.failed.length > 0 || attempt.signal.aborted) return;
         this.#onPresent(
           direction,
           leavesOfAll(changes).filter((leaf) => !diff.missing.has(leaf)),
         );
       },
-      afterAdvance: (advance) => {
+      batchFinished: (advance) => {
         const hadBatch = advance.changes.length > 0 || advance.isCaughtUp;
-        if (hadBatch) meterHooks.afterAdvance(advance);
+        if (hadBatch) meterListeners.batchFinished(advance);
         // No `paused` follows changes that needed no work.
         else if (direction.isPush && this.#transferState === 'up-to-date') this.#counter?.confirm();
       },
-      beforeComplete: () => this.#settle(),
-      onEvent: (event) => {
-        meterHooks.onEvent(event);
-        this.#onEvent(direction, event);
+      completing: () => this.#settle(),
+      transferring: () => this.#setState(direction, 'syncing'),
+      confirmed: (event) => {
+        meterListeners.confirmed(event);
+        this.#onPresent(direction, event.revisions);
       },
+      requestsFailing: ({ error }) => this.#setFailing(direction, error),
+      handedOver: () => this.#onBuiltinFallback(direction),
+      ended: ({ outcome }) => this.#onEnded(direction, outcome),
     };
-  }
-
-  #onEvent(direction: DirectionStatus, event: HookEvent): void {
-    if (event.type === 'transferring') this.#setState(direction, 'syncing');
-    else if (event.type === 'written') this.#onPresent(direction, event.revisions);
-    else if (event.type === 'requestsFailing') this.#setFailing(direction, event.error);
-    else if (event.type === 'handedOver') this.#onBuiltinFallback(direction);
-    else if (event.type === 'ended') this.#onEnded(direction, event.outcome);
   }
 
   #onPresent(direction: DirectionStatus, revisions: RevisionRef[]): void {

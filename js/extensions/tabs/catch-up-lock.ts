@@ -12,7 +12,6 @@
 // change that it would have transferred itself. Otherwise it continues from its own starting point.
 // Nothing else depends on the lock, so a lost message or a stolen lock only costs time.
 import type { Log } from '../../core/log.ts';
-import type { StartWait } from '../../pipeline/hooks.ts';
 import type { DirectionName } from '../../replication/emitters.ts';
 import { awaitLater, Notifier, onAbort, sleep, throwIfAborted } from '../../util/async.ts';
 import { getProperty, isRecord } from '../../util/guards.ts';
@@ -108,7 +107,7 @@ export class CatchUpLock {
   async startAttempt(
     direction: DirectionName,
     signal: AbortSignal,
-  ): Promise<StartWait | undefined> {
+  ): Promise<{ finished: Promise<boolean> } | undefined> {
     if (direction === 'pull' && this.#isHandingOver) {
       // Otherwise, a tab that keeps failing could acquire the lock again each time.
       this.#isHandingOver = false;

@@ -1,15 +1,15 @@
 // Lets one tab catch up for all that run the same replication. This file decides which replications
 // share a lock, and which of their checkpoints are valid for other tabs. catch-up-lock.ts explains it.
 import { isDenial } from '../../core/errors.ts';
-import type { Hooks } from '../../pipeline/hooks.ts';
 import { globals } from '../../platform/environment.ts';
 import { getIndexedDbName, usesIndexedDb } from '../../pouchdb-internals/adapters/indexed-db.ts';
-import { type ReplicateOptions } from '../../pouchdb-internals/members.ts';
+import type { ReplicateOptions } from '../../pouchdb-internals/members.ts';
 import { scopeOf } from '../../protocol/scope.ts';
 import type { Seq } from '../../protocol/types.ts';
 import type { DirectionName } from '../../replication/emitters.ts';
 import type { AttemptView, Call, CallDirection, Extension } from '../../replication/extension.ts';
 import type { ServerPair } from '../../replication/server-pair.ts';
+import type { Listeners } from '../../transfer/events.ts';
 import { onAbort } from '../../util/async.ts';
 import { redactedUrl } from '../../util/url.ts';
 import { statusTrackerOf } from '../status/index.ts';
@@ -36,28 +36,34 @@ export const tabs: Extension = {
     if (!pair || !canCoordinate || !usesIndexedDb(pair.local.pouch)) return undefined;
     const lock = locksByCall.get(call) ?? createLock(attempt, pair);
     locksByCall.set(call, lock);
-    return createHooks(attempt, lock);
+    return createListeners(attempt, lock);
   },
 };
 
-function createHooks({ direction, signal, restart }: AttemptView, lock: CatchUpLock): Hooks {
+function createListeners(
+  { direction, signal, restart }: AttemptView,
+  lock: CatchUpLock,
+): Listeners {
   const name = nameOf(direction);
   onAbort(signal, () => lock.markStopped(name));
   return {
-    beforeStart: () => lock.startAttempt(name, signal),
-    async beforeBatch(page) {
+    async preparing({ waits }) {
+      const wait = await lock.startAttempt(name, signal);
+      if (wait) waits.push(wait.finished);
+    },
+    async batchBegun({ page }) {
       const isBacklog = name === 'pull' && page.changes.length >= MIN_BACKLOG_CHANGES;
       if (isBacklog && !(await lock.startBacklog())) restart('another tab is catching up');
     },
-    afterWrite({ results }) {
-      if (results.some(isDenial)) lock.markDenied(name);
+    written({ result }) {
+      if (result.results.some(isDenial)) lock.markDenied(name);
     },
-    afterAdvance({ seq }) {
+    batchFinished({ seq }) {
       const previous = positions.get(direction);
       if (seq === undefined || seq === previous?.seq) return;
       positions.set(direction, { seq, moveCount: (previous?.moveCount ?? 0) + 1 });
     },
-    afterCatchUp() {
+    caughtUp() {
       if (lock.isCatchingUp(name) && !signal.aborted) lock.markCaughtUp(name);
     },
   };

@@ -4,28 +4,30 @@
 // that attach different photos under one name get the same revision, and only the first is uploaded.
 import { BUILTIN_BATCH_SIZE } from '../../core/options.ts';
 import { findUnreadable, readAttachment } from '../../databases/common/attachments.ts';
-import type { Downloader } from '../../databases/common/downloader.ts';
 import type { LocalDatabase } from '../../databases/local/local-database.ts';
-import { forEachPart } from '../../pipeline/transfer.ts';
 import { decodeBase64 } from '../../platform/binary.ts';
 import { computeDigest } from '../../platform/md5.ts';
 import { docsOf } from '../../protocol/bulk-get-results.ts';
 import { attachmentsOf, descendsFrom, revisionOf } from '../../protocol/revisions.ts';
 import type { Doc, RevisionRef } from '../../protocol/types.ts';
+import { failedIdOf, fetchDocuments } from '../../transfer/transfer.ts';
+import type { TransferContext } from '../../transfer/types.ts';
+import { MissingRevisionError } from '../../transfer/undelivered.ts';
 import { isString } from '../../util/guards.ts';
 import { groupBy } from '../../util/lists.ts';
 
 /**
  * Returns the IDs of the documents with an attachment that the server cannot deliver.
  *
- * @param downloader - Reads from the server as a pull does, through the app's wrappers. It only
+ * @param context - That of a pull, which reads through the app's wrappers. It only
  *   downloads an attachment if the local database has none with the same digest.
  * @param leaves - Local leaves whose revisions the server has.
  */
 export async function findDifferentAttachments(
   local: LocalDatabase,
-  downloader: Downloader,
+  context: TransferContext,
   leaves: RevisionRef[],
+  signal: AbortSignal,
 ): Promise<string[]> {
   const ids: string[] = [];
   for (let start = 0; start < leaves.length; start += BUILTIN_BATCH_SIZE) {
@@ -33,17 +35,26 @@ export async function findDifferentAttachments(
     const docs = results.flatMap((result) => docsOf(result.docs)).filter(hasAttachments);
     if (docs.length === 0) continue;
     const docsById = groupBy(docs, ({ _id }) => _id);
-    const job = downloader.enqueue(docs.map(revisionOf));
-    await forEachPart(job, { waitsForAll: false }, async ({ docs: copies, undelivered }) => {
-      // A revision that is missing was replaced by a later edit.
-      for (const { reason, revision } of undelivered)
-        if (reason === 'failed') ids.push(revision.id);
+    const check = async (copies: Doc[]) => {
       for (const copy of copies) {
         const originals = docsById.get(copy._id)?.filter(({ _rev }) => descendsFrom(copy, _rev));
         for (const doc of originals ?? [])
           if (!(await hasAllAttachments(copy, doc, local))) ids.push(doc._id);
       }
-    });
+    };
+    // A download ends at the first document that fails, so the next one starts behind it.
+    for (let rest = docs.map(revisionOf); rest.length > 0;) {
+      const revisions = rest;
+      rest = [];
+      await fetchDocuments(context, revisions, check, { signal }).catch((error: unknown) => {
+        const failedId = failedIdOf(error);
+        const position = revisions.findIndex(({ id }) => id === failedId);
+        if (failedId === undefined || position === -1) throw error;
+        // A revision that is missing was replaced by a later edit.
+        if (!(error instanceof MissingRevisionError)) ids.push(failedId);
+        rest = revisions.slice(position).filter(({ id }) => id !== failedId);
+      });
+    }
   }
   return ids;
 }

@@ -1,34 +1,24 @@
 // Compares a local database with a server in both directions, and repairs what it is allowed to.
 import { Log } from '../../core/log.ts';
 import { StatsCollector } from '../../core/stats.ts';
-import { LocalDatabase } from '../../databases/local/local-database.ts';
-import { withDatabase } from '../../databases/open.ts';
-import { isRemote } from '../../databases/remote-database.ts';
-import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.ts';
-import { UNFILTERED_SCOPE } from '../../protocol/scope.ts';
+import { isRemote } from '../../databases/database.ts';
+import { isLocal, withDatabases } from '../../databases/open.ts';
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
 import type { Options, VerifyOptions, VerifyResult } from '../../public-types.ts';
 import { ServerPair } from '../../replication/server-pair.ts';
+import { standaloneContextOf } from '../../transfer/transfer.ts';
 import { createChildController, onAbort } from '../../util/async.ts';
 import { callListener } from '../../util/listeners.ts';
 import { redactedUrl } from '../../util/url.ts';
-import { compressionHooksOf } from '../compression/index.ts';
 import { scanPending } from '../pending/find-pending.ts';
 import { compareLeaves, type ComparisonParams } from '../pending/leaf-comparison.ts';
 import { RemoteState } from '../pending/remote-state.ts';
 import { hasWriteQuorum } from '../pending/write-quorum.ts';
 import { findDifferentAttachments } from './attachments.ts';
+import { type DirectionPlan, type DirectionPlans, selectionOf } from './plans.ts';
 import { createLocalPurgeFinder, createServerPurgeFinder, type PurgeFinder } from './purges.ts';
-import { type Direction, filterOf } from './sync-setups.ts';
-
-export interface DirectionPlan {
-  /** The filter and the batch limits of the app's replication. */
-  options: ReplicateOptions;
-  /** Only these documents, of those that pass the filter. A repair restores them even if purged. */
-  ids: string[] | undefined;
-  repair: boolean;
-}
-
-export type DirectionPlans = Record<Direction, DirectionPlan>;
+import { compareServers } from './servers.ts';
+import type { Direction } from './sync-setups.ts';
 
 export interface VerifyParams extends Pick<VerifyOptions, 'signal' | 'onProgress'> {
   db: PouchInstance;
@@ -43,13 +33,19 @@ export function compareDatabases(params: VerifyParams): Promise<VerifyResult> {
   const { db, remote, pluginOptions, signal = new AbortController().signal } = params;
   const log = new Log(pluginOptions.logger).child(`${redactedUrl(remote)} verify`);
   const stats = new StatsCollector();
-  return withDatabase(remote, { stats, log, pluginOptions }, async (database) => {
-    if (!isRemote(database)) throw new TypeError('verify: expected a remote database');
-    const remoteState = new RemoteState(new ServerPair(new LocalDatabase(db, log), database));
+  return withDatabases([db, remote], { stats, log, pluginOptions }, async ([first, second]) => {
+    if (!isRemote(second)) throw new TypeError('verify: expected a remote database');
     const controller = createChildController(signal);
+    const compare = () =>
+      isLocal(first)
+        ? new Comparison(
+            params,
+            new RemoteState(new ServerPair(first, second)),
+            controller.signal,
+          ).run()
+        : compareServers([first, second], { ...params, stats, log, signal: controller.signal });
     try {
-      const comparison = new Comparison(params, remoteState, controller.signal);
-      return await rejectOnAbort(signal, () => comparison.run());
+      return await rejectOnAbort(signal, compare);
     } finally {
       controller.abort();
     }
@@ -115,7 +111,7 @@ class Comparison {
       pluginOptions,
       repair,
       signal: this.#signal,
-      createHooks: compressionHooksOf,
+
       onRow,
       findWithheld: repair && ids ? undefined : findPurged,
       onBatch: async (batch) => {
@@ -134,8 +130,11 @@ class Comparison {
   #createAttachmentCheck(): Observer {
     const { local, remote } = this.#remoteState;
     const { pluginOptions } = this.#params;
-    const context = { target: local, pluginOptions, stats: new StatsCollector(), log: local.log };
-    const downloader = remote.createDownloader(context, { signal: this.#signal });
+    const context = standaloneContextOf(remote, local, {
+      pluginOptions,
+      stats: new StatsCollector(),
+      log: local.log,
+    });
     const candidateIds = new Set<string>();
     return {
       onRow({ id, doc, changes }) {
@@ -144,22 +143,13 @@ class Comparison {
       },
       onBatch: async ({ present }) => {
         const leaves = present.filter(({ id }) => candidateIds.has(id));
-        for (const id of await findDifferentAttachments(local, downloader, leaves)) {
+        for (const id of await findDifferentAttachments(local, context, leaves, this.#signal)) {
           this.#differentAttachments.add(id);
           this.#missing.push.add(id);
         }
       },
     };
   }
-}
-
-/** With `doc_ids`, both PouchDB and a server ignore some other filters. */
-function selectionOf({ options, ids }: DirectionPlan): Pick<ComparisonParams, 'options' | 'ids'> {
-  const allLeaves = { ...options, style: 'all_docs' };
-  if (!ids) return { options: allLeaves };
-  if (ids.length === 0) return { options: { doc_ids: ids } };
-  if (filterOf(options) === UNFILTERED_SCOPE) return { options: { ...allLeaves, doc_ids: ids } };
-  return { options: allLeaves, ids: new Set(ids) };
 }
 
 /** Runs `task`, but rejects with the signal's reason as soon as it aborts. */

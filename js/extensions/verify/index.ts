@@ -4,8 +4,9 @@ import { UNFILTERED_SCOPE } from '../../protocol/scope.ts';
 import type { VerifyResult } from '../../public-types.ts';
 import type { Call, CallDirection, Extension } from '../../replication/extension.ts';
 import { assertValid } from '../pending/find-pending.ts';
-import { compareDatabases, type DirectionPlan } from './comparison.ts';
-import { assertVerifyOptions } from './options.ts';
+import { compareDatabases } from './comparison.ts';
+import { assertMayRepair, assertVerifyOptions } from './options.ts';
+import type { DirectionPlan } from './plans.ts';
 import { type Direction, filterOf, rememberSetup, storeSetup } from './sync-setups.ts';
 
 export const verification: Extension = {
@@ -21,13 +22,9 @@ export const verification: Extension = {
     };
     update();
     // The app may add a wrapper at any time.
-    return { beforeWrite: update };
+    return { writing: update };
   },
 };
-
-function nameOf({ target }: CallDirection): Direction {
-  return target._remote ? 'push' : 'pull';
-}
 
 function remember(
   { directions, pluginOptions }: Call,
@@ -45,10 +42,10 @@ function remember(
 
 async function verifyCall(call: Call, options: unknown): Promise<VerifyResult> {
   const [{ source, target }] = call.directions;
-  const [db, remote] = source._remote ? [target, source] : [source, target];
-  if (db._remote || !remote._remote)
-    throw new TypeError('verify: the replication needs a local and a remote database');
+  const [db, remote] = target._remote ? [source, target] : [target, source];
+  if (!remote._remote) throw new TypeError('verify: the replication needs a remote database');
   assertVerifyOptions(options);
+  assertMayRepair(db, options);
   const { repair = false, signal, onProgress } = options;
   const requested = normalizeOptions(options);
 
@@ -57,7 +54,9 @@ async function verifyCall(call: Call, options: unknown): Promise<VerifyResult> {
     const { doc_ids: ids, ...others } = requested[name];
     if (filterOf(others) !== UNFILTERED_SCOPE)
       throw new TypeError('verify: the replication has its own filter, so only pass "doc_ids"');
-    const own = call.directions.find((direction) => nameOf(direction) === name);
+    const own = call.directions.find(
+      (direction) => (direction.source === db) === (name === 'push'),
+    );
     return { options: own?.options ?? {}, ids, repair: repair && own !== undefined };
   };
   const plans = { push: plan('push'), pull: plan('pull') };

@@ -1,4 +1,5 @@
 // Validates the options that both forms of `verify()` have.
+import type { PouchInstance } from '../../pouchdb-internals/members.ts';
 import type { VerifyOptions } from '../../public-types.ts';
 import { hasMethod, isRecord } from '../../util/guards.ts';
 
@@ -13,4 +14,12 @@ export function assertVerifyOptions(options: unknown): asserts options is Verify
   if (signal !== undefined && !hasMethod(signal, 'addEventListener')) {
     throw new TypeError('verify: "signal" must be an AbortSignal');
   }
+}
+
+/** A repair has to respect filters and purges, of which only a local database keeps records. */
+export function assertMayRepair(db: PouchInstance, { repair }: VerifyOptions): void {
+  if (repair && db._remote)
+    throw new TypeError(
+      'verify: "repair" needs a local database; between two servers, replicate with "checkpoint: false"',
+    );
 }

@@ -1,7 +1,8 @@
 // Finds the documents that a database may lack because they were purged there. A purge leaves no
 // trace of its documents on a server, so a repair cannot tell it from a loss, and leaves them alone.
 import { hasStatus } from '../../core/errors.ts';
-import type { CheckpointDatabase } from '../../databases/checkpoint-database.ts';
+import { StatsCollector } from '../../core/stats.ts';
+import type { Database } from '../../databases/database.ts';
 import type { LocalDatabase } from '../../databases/local/local-database.ts';
 import { readLocalDoc } from '../../databases/local/plugin-docs.ts';
 import { getBuiltinReplicate, type ReplicateOptions } from '../../pouchdb-internals/members.ts';
@@ -11,6 +12,7 @@ import { generationOf, isDeletion } from '../../protocol/revisions.ts';
 import { scopeOf } from '../../protocol/scope.ts';
 import { seqNumber } from '../../protocol/sequences.ts';
 import type { Change, DocLeaves } from '../../protocol/types.ts';
+import { findMissing, standaloneContextOf } from '../../transfer/transfer.ts';
 import { getNumber, getString, isArray } from '../../util/guards.ts';
 import type { Withheld } from '../pending/leaf-comparison.ts';
 import { PURGES_DOC_ID } from '../pending/leaf-snapshot.ts';
@@ -83,7 +85,11 @@ async function findUnknown(
     rows.push({ id, leaves: Array.from(tree.keys(), (rev) => ({ id, rev })) });
   }
   if (rows.length === 0) return new Set();
-  const { missing } = await remote.createDiff()(rows, signal);
+  const context = standaloneContextOf(local, remote, {
+    stats: new StatsCollector(),
+    log: local.log,
+  });
+  const missing = await findMissing(context, rows, signal);
   const unknown = rows.filter(({ leaves }) => leaves.every((revision) => missing.has(revision)));
   return new Set(unknown.map(({ id }) => id));
 }
@@ -111,10 +117,7 @@ async function readPushedSeq(
   return pushedSeq;
 }
 
-async function readCheckpointSeq(
-  database: CheckpointDatabase,
-  id: string,
-): Promise<number | undefined> {
+async function readCheckpointSeq(database: Database, id: string): Promise<number | undefined> {
   try {
     return getNumber(await database.getCheckpoint(id), 'last_seq');
   } catch (error) {

@@ -5,7 +5,7 @@ import type { LocalDatabase } from '../../databases/local/local-database.ts';
 import type { PouchInstance, ReplicateOptions } from '../../pouchdb-internals/members.ts';
 import { canonicalUrl } from '../../util/url.ts';
 import { findAppCode, placeOf } from './app-code.ts';
-import type { DirectionPlan, DirectionPlans } from './comparison.ts';
+import type { DirectionPlan, DirectionPlans } from './plans.ts';
 import { type Direction, filterOf, loadSetups, type SyncSetup } from './sync-setups.ts';
 
 export interface RequestedDirection {

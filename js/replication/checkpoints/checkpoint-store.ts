@@ -1,6 +1,6 @@
 // Reads and writes the checkpoint document of one database, and remembers its last known state.
 import { hasStatus } from '../../core/errors.ts';
-import type { CheckpointDatabase } from '../../databases/checkpoint-database.ts';
+import type { Database } from '../../databases/database.ts';
 import type { RequestFailures } from '../../http/request-failures.ts';
 import {
   type CheckpointDoc,
@@ -20,7 +20,7 @@ const MAX_RESPONSE_AGE_MS = 500;
 const MAX_WRITE_CONFLICTS = 5;
 
 export interface CheckpointStoreOptions {
-  database: CheckpointDatabase;
+  database: Database;
   replicationId: string;
   sessionId: string;
   failures: RequestFailures;
@@ -51,7 +51,7 @@ interface PeekOptions {
 }
 
 export class CheckpointStore {
-  readonly database: CheckpointDatabase;
+  readonly database: Database;
   readonly #options: CheckpointStoreOptions;
   #lastKnown: CheckpointDoc | undefined;
   /** When `#lastKnown` was read. It is reset by the first write, which makes use of that read. */

@@ -4,7 +4,7 @@
 import { inspectError } from '../../core/errors.ts';
 import type { Log } from '../../core/log.ts';
 import { RestartRequiredError } from '../../core/restarts.ts';
-import type { CheckpointDatabase } from '../../databases/checkpoint-database.ts';
+import type { Database } from '../../databases/database.ts';
 import type { LocalDatabase } from '../../databases/local/local-database.ts';
 import { isLocal, isPlainRemote } from '../../databases/open.ts';
 import { isThrottled, mayBeOutage } from '../../http/error-classes.ts';
@@ -34,22 +34,10 @@ import type { OwnCheckpoint } from './own-checkpoint.ts';
 import type { RestoreDetector } from './restore-detector.ts';
 
 /**
- * The delay of a checkpoint in a backlog, and the minimum time between two. Each costs up to four
- * requests, and a short transfer would have to wait for them before it writes its last one.
- */
-export const WRITE_INTERVAL_MS = 1_000;
-
-/** The minimum delay after the backlog. It lets the changes of one write share a checkpoint. */
-const PROMPT_WRITE_DELAY_MS = 200;
-
-/**
  * How long the plain route waits for a checkpoint after its attempt has ended. PouchDB's requests
  * have no timeout, so one that hangs would block `cancel()`, later attempts and other tabs.
  */
 const PLAIN_ROUTE_GRACE_MS = 3_000;
-
-/** The due time of a write that must not be delayed any longer. */
-const FLUSHED = -Infinity;
 
 /** For each replication ID, the final writes of attempts that have ended. These never reject. */
 const finalWrites = new Map<string, Promise<void>>();
@@ -62,8 +50,8 @@ export async function waitForFinalCheckpoint(replicationId: string): Promise<voi
 }
 
 export interface CheckpointerOptions {
-  source: CheckpointDatabase;
-  target: CheckpointDatabase;
+  source: Database;
+  target: Database;
   replicationId: string;
   /** PouchDB's `checkpoint` option. */
   mode: ReplicateOptions['checkpoint'];
@@ -71,8 +59,7 @@ export interface CheckpointerOptions {
   guard: OutageGuard;
   outageProbe: OutageProbe;
   failures: RequestFailures;
-  /** Write the first checkpoint at once, because the next failure may prevent a later one. */
-  isPrompt: boolean;
+
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
   /** A cluster node that is cut off may only reveal that in its response to a checkpoint. */
@@ -98,8 +85,8 @@ export interface StartingPoint {
 }
 
 interface ScheduledWrite {
-  /** A value of `performance.now()`, or {@link FLUSHED}. */
-  dueAt: number;
+  /** A `flushed` write is awaited, and a `due` one runs in the background. */
+  state: 'waiting' | 'due' | 'flushed';
 }
 
 type WriteSettings = Pick<WriteOptions, 'competesWithUploads'>;
@@ -132,7 +119,7 @@ export class Checkpointer {
 
   #scheduled: ScheduledWrite | undefined;
   readonly #rescheduled = new Notifier();
-  #lastWriteAt = -Infinity;
+
   /**
    * The chain of writes. If it rejects, it stays rejected, so nothing is written after a failed
    * check.
@@ -142,7 +129,7 @@ export class Checkpointer {
   constructor(options: CheckpointerOptions) {
     const { source, target, replicationId, mode, failures, signal } = options;
     const abandoned = this.#abandon.signal;
-    const createStore = (database: CheckpointDatabase) =>
+    const createStore = (database: Database) =>
       new CheckpointStore({
         database,
         replicationId,
@@ -234,7 +221,7 @@ export class Checkpointer {
     if (!this.#isEnabled) return;
     this.#isOverwriting = true;
     this.#isPositionSaved = false;
-    this.save(seq);
+    this.advance(seq);
     await this.flush();
     this.#options.guard.check();
     this.#isOverwriting = false;
@@ -242,21 +229,27 @@ export class Checkpointer {
     throw new RestartRequiredError('sinceNotStored', 'there were repeated conflicts');
   }
 
-  /** Call this at the end of the feed. From then on, skipped changes get a prompt checkpoint. */
+  /** Call this at the end of the feed. A checkpoint that nothing awaits then covers no transfer. */
   markCaughtUp(): void {
     this.#hasCaughtUp = true;
   }
 
-  /** Schedules a checkpoint at `seq`, up to which every change must be written or denied. */
-  save(seq: Seq): void {
-    const { guard, isPrompt, signal } = this.#options;
+  /**
+   * Makes `seq` the next checkpoint. Every change up to it must be written or denied. It is written
+   * by {@link save} or {@link flush}, or when the attempt ends.
+   */
+  advance(seq: Seq): void {
+    const { guard, signal } = this.#options;
     if (signal.aborted || guard.isInDoubt) return;
     if (seq === this.#position.last_seq && this.#isPositionSaved) return;
     this.#position = { last_seq: seq };
-    const usualDelayMs = this.#hasCaughtUp ? PROMPT_WRITE_DELAY_MS : WRITE_INTERVAL_MS;
-    const delayMs = isPrompt && !this.#hasAdvanced ? 0 : usualDelayMs;
-    const dueAt = Math.max(performance.now() + delayMs, this.#lastWriteAt + WRITE_INTERVAL_MS);
-    this.#schedule(dueAt);
+    this.#schedule();
+  }
+
+  /** Writes the next checkpoint in the background, if there is one. */
+  save(): void {
+    if (this.#scheduled?.state === 'waiting') this.#scheduled.state = 'due';
+    this.#rescheduled.notifyAll();
   }
 
   /**
@@ -302,7 +295,7 @@ export class Checkpointer {
    * @throws The error of a failed write.
    */
   async flush(): Promise<void> {
-    if (this.#scheduled) this.#scheduled.dueAt = FLUSHED;
+    if (this.#scheduled) this.#scheduled.state = 'flushed';
     this.#rescheduled.notifyAll();
     await this.#pendingWrites;
   }
@@ -310,7 +303,7 @@ export class Checkpointer {
   /** Gives up a scheduled checkpoint, unless its write has begun. */
   discard(): void {
     if (!this.#scheduled) return;
-    this.#scheduled.dueAt = FLUSHED;
+    this.#scheduled.state = 'flushed';
     this.#scheduled = undefined;
     this.#isPositionSaved = false;
     this.#rescheduled.notifyAll();
@@ -364,7 +357,7 @@ export class Checkpointer {
     const { source, target, replicationId, failures, log } = this.#options;
     if (!this.isWriting) return;
     // Apps expect an idle replication to end at once. Its delayed checkpoint covers no transfer.
-    const isIdle = this.#hasCaughtUp && this.#scheduled?.dueAt !== FLUSHED;
+    const isIdle = this.#hasCaughtUp && this.#scheduled?.state !== 'flushed';
     const ownWrite = this.flush().catch(log.ignoreFailureOf('Writing the final checkpoint'));
     if (!isIdle) this.#delayEndUntil(ownWrite);
     // PouchDB's requests outlast the attempt, and one may still fail before the write.
@@ -381,15 +374,11 @@ export class Checkpointer {
     for (const local of [source, target].filter(isLocal)) void local.pendingWrites.add(write);
   }
 
-  #schedule(dueAt: number): void {
+  #schedule(): void {
     if (!this.#isEnabled) return;
     this.#isPositionSaved = true;
-    if (this.#scheduled) {
-      this.#scheduled.dueAt = Math.min(this.#scheduled.dueAt, dueAt);
-      this.#rescheduled.notifyAll();
-      return;
-    }
-    const scheduled = { dueAt };
+    if (this.#scheduled) return;
+    const scheduled: ScheduledWrite = { state: 'waiting' };
     this.#scheduled = scheduled;
     const earlierWrites = Promise.all([
       this.#pendingWrites,
@@ -406,9 +395,7 @@ export class Checkpointer {
 
   async #writeWhenDue(scheduled: ScheduledWrite): Promise<void> {
     const { signal } = this.#options;
-    while (scheduled.dueAt > performance.now()) {
-      await this.#rescheduled.wait(signal, scheduled.dueAt - performance.now());
-    }
+    while (scheduled.state === 'waiting') await this.#rescheduled.wait(signal);
     const write = this.#withLock('exclusive', () => this.#write(scheduled));
     if (!signal.aborted) this.#delayEndUntil(write);
     await write;
@@ -419,9 +406,9 @@ export class Checkpointer {
     if (scheduled !== this.#scheduled) return;
     const isFinal = signal.aborted;
     this.#scheduled = undefined;
-    this.#lastWriteAt = performance.now();
+
     const position = this.#position;
-    const settings = { competesWithUploads: target.isRemote && scheduled.dueAt !== FLUSHED };
+    const settings = { competesWithUploads: target.isRemote && scheduled.state !== 'flushed' };
     guard.check();
     await this.#expireOutdatedReads();
     if (!this.#hasCaughtUp && !this.#isOverwriting) await this.#readUnusedStore();

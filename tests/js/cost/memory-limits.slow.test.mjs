@@ -99,7 +99,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await db.replicate.from(url, options);
 
       assert.equal(writtenCount, 400);
-      assert.equal(peak, maxAhead);
+      // Without the engine, no documents are read ahead.
+      assert.equal(peak, PouchDB === withWasm ? maxAhead : (options.batch_size ?? 100));
     });
   }
 }

@@ -55,7 +55,7 @@ const PLAIN_ROUTE_SHARES = [
   { options: {}, share: [1, 3] },
   { options: { batch_size: 25 }, share: [2, 3] },
   { options: { batch_size: 100 }, share: [2, 3] },
-  { options: { batch_size: 1_000 }, share: [2, 3] },
+  { options: { batch_size: 1_000 }, share: [1, 1] },
 ];
 
 for (const way of ['from', 'to']) {

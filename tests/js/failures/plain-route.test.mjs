@@ -77,14 +77,14 @@ test('stores the documents before an attachment that cannot be read', async (t) 
   await assertEqual();
 });
 
-test('emits `first` without documents', async (t) => {
+test('emits `first` with its documents', async (t) => {
   const { db, url } = await setupTransfer(t, withoutWasm, 'from', []);
 
   const pull = db.replicate.from(url, { checkpoint: false, fastSync: { first: { limit: 1 } } });
   const events = [];
   await pull.on('first', (event) => events.push(event));
 
-  assert.deepEqual(events, [{ ids: [] }]);
+  assert.deepEqual(events, [{ ids: ['note-00000'] }]);
 });
 
 /** Replaces `bulkDocs` with a method that marks each document, as one that encrypts would. */

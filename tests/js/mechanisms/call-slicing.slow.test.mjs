@@ -73,7 +73,6 @@ function assertLeavesTogether(writes) {
 for (const [name, { PouchDB, filesLast }] of Object.entries({
   'the planned route': { PouchDB: withWasm, filesLast: false },
   filesLast: { PouchDB: withWasm, filesLast: true },
-  'the plain route': { PouchDB: withoutWasm, filesLast: false },
 })) {
   const options = { fastSync: { filesLast, maxBufferBytes } };
   const photos = PHOTOS.flatMap((doc) => toLeaves(doc));
@@ -127,12 +126,15 @@ test('with filesLast, a note passes photos that arrive faster than they are writ
   assert.deepEqual(calls.writes[1], ['note']);
 });
 
-for (const [route, PouchDB] of Object.entries({ planned: withWasm, plain: withoutWasm })) {
+for (const [route, PouchDB, options] of [
+  ['planned', withWasm, { batch_size: 150 }],
+  ['plain', withoutWasm, {}],
+]) {
   test(`an unknown adapter works on 100 whole documents at a time (${route})`, async (t) => {
     const leaves = makeDocs(400).flatMap((doc, index) => toLeaves(doc, index < 50 ? '123' : '1'));
     const { url, db, calls, assertSynced } = await setup(t, PouchDB, leaves, 'third-party');
 
-    await db.replicate.from(url, { batch_size: 150 });
+    await db.replicate.from(url, options);
 
     assert.equal(calls.peakPendingDocs, 100);
     assertLeavesTogether(calls.writes);

@@ -584,6 +584,41 @@ test('a deletion only waits for the earlier edits of a file that keeps changing'
   assert.ok((await target.get('file-a')).count >= 3);
 });
 
+test('pulls a file whose edit is listed in the same batch', async (t) => {
+  const { couch, database, source, target, start, assertSynced } = await setup(t, 'pull', []);
+  database.bulkDocs(makeDocs(950));
+  await source.put(FILES[0]);
+  database.bulkDocs(makeDocs(100, 950));
+  // The rest of the first page shares its batch with the second.
+  const action = { name: 'edit', before: () => edit(source, 'file-a', { title: 'edited' }) };
+  couch.faults.add({ when: { path: /_changes/ }, after: 1, action });
+
+  await start({ batch_size: 300 });
+
+  assert.equal((await target.get('file-a')).title, 'edited');
+  await assertSynced();
+});
+
+for (const direction of ['pull', 'push']) {
+  test(`a live ${direction} transfers a file that was saved during a failing checkpoint`, async (t) => {
+    const { couch, source, target, start } = await setup(t, direction, [{ _id: 'note' }]);
+    await waitForEvent(start(LIVE), 'paused');
+    const before = async () => {
+      await source.put(FILES[1]);
+      await sleep(2_000);
+      return { status: 503, headers: {}, body: '' };
+    };
+    const when = { method: 'PUT', path: /_local/ };
+    const fault = couch.faults.add({ when, action: { name: 'slow failure', before } });
+
+    await source.put(FILES[0]);
+    await sleep(30_000);
+
+    assert.equal(fault.hits, 1);
+    assert.ok(await has(target, 'file-b'));
+  });
+}
+
 test('does not upload a file that was made private while it waited', async (t) => {
   const { source, target, start, holdFiles } = await setup(t, 'push', FILES);
   const files = holdFiles();

@@ -14,7 +14,7 @@ import { makeSizedAttachment } from '../../support/suites/push-attachments.mjs';
 import { nextEvent } from '../../support/waiting.mjs';
 import '../../support/virtual-time.mjs';
 
-const { withWasm, withoutWasm } = getPouchVariants(9);
+const { withWasm } = getPouchVariants(9);
 const UPLOAD = /_bulk_docs/;
 const LIVE = { live: true, retry: true };
 
@@ -104,28 +104,25 @@ testParity(
   { check: ({ small }) => assert.equal(small.data, 'Buffer') },
 );
 
-for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
-  // The plain route uploads the same batches as the built-in replicator.
-  for (const way of PouchDB === withWasm ? ['to', 'from'] : ['from']) {
-    test(`notes do not wait for later photos ${way} a server (${variant})`, async (t) => {
-      const { couch, url } = await setupServer(t);
-      const db = createLocalDb(t, PouchDB);
-      const remote = new PouchDB(url);
-      const source = way === 'to' ? db : remote;
-      await source.bulkDocs([...makeDocs(29), makePhoto('thumbnail', 1_000)]);
-      await source.bulkDocs(makeDocs(6).map(({ _id }) => makePhoto(`scan-${_id}`)));
-      couch.faults.add({ when: { path: /scan-/ }, times: Infinity, action: faults.hang() });
+for (const way of ['to', 'from']) {
+  test(`notes do not wait for later photos ${way} a server`, async (t) => {
+    const { couch, url } = await setupServer(t);
+    const db = createLocalDb(t, withWasm);
+    const remote = new withWasm(url);
+    const source = way === 'to' ? db : remote;
+    await source.bulkDocs([...makeDocs(29), makePhoto('thumbnail', 1_000)]);
+    await source.bulkDocs(makeDocs(6).map(({ _id }) => makePhoto(`scan-${_id}`)));
+    couch.faults.add({ when: { path: /scan-/ }, times: Infinity, action: faults.hang() });
 
-      const replication = db.replicate[way](url);
-      const [{ docs }] = await nextEvent(replication, 'change');
-      const hasWaited = couch.log.some(({ fault, end }) => fault && end !== null);
-      replication.cancel();
-      await replication;
+    const replication = db.replicate[way](url);
+    const [{ docs }] = await nextEvent(replication, 'change');
+    const hasWaited = couch.log.some(({ fault, end }) => fault && end !== null);
+    replication.cancel();
+    await replication;
 
-      assert.equal(docs.length, 30);
-      assert.ok(!hasWaited, 'no request for a photo has ended');
-    });
-  }
+    assert.equal(docs.length, 30);
+    assert.ok(!hasWaited, 'no request for a photo has ended');
+  });
 }
 
 test('a document is not passed after a single error row', async (t) => {

@@ -319,6 +319,35 @@ describe('handlers of pouchdb-wrappers that change a call', () => {
     { docs: 3, check: (ids) => assert.deepEqual(ids, ['note-00001']) },
   );
 
+  for (const status of [401, 500]) {
+    testParity(
+      `a handler of bulkDocs() sees that the upload has failed with ${status}`,
+      async ({ PouchDB, couch, db, url }) => {
+        const remote = new PouchDB(url);
+        const outcomes = new Set();
+        addHandler(remote, 'bulkDocs', async (next, ...args) => {
+          const writing = next(...args);
+          outcomes.add(
+            await writing.then(
+              () => 'written',
+              (error) => error.status,
+            ),
+          );
+          return writing;
+        });
+        await db.bulkDocs(makeDocs(3));
+        couch.faults.add({
+          when: { path: /_bulk_docs/ },
+          times: Infinity,
+          action: faults.status(status),
+        });
+        await assert.rejects(db.replicate.to(remote), { status });
+        return [...outcomes];
+      },
+      { check: (outcomes) => assert.deepEqual(outcomes, [status]) },
+    );
+  }
+
   /** Makes the feeds of `db` pass on the `change` events of some rows after a delay. */
   function delayEvents(db, delayMs, isDelayed) {
     addHandler(db, 'changes', (next, options) => {

@@ -132,21 +132,6 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
       await assertRepairedByPush();
     });
 
-    test('uploads an edit before it compares the pulled notes', async (t) => {
-      const { couch, database, url, db } = await setup(t, PouchDB);
-      await db.replicate.from(url);
-      await db.put({ _id: 'mine' });
-      await db.replicate.to(url);
-      const requests = couch.findRequests(/_revs_diff|_bulk_docs/);
-      const uploadIndex = requests.findIndex(({ path }) => path.endsWith('_bulk_docs'));
-      const earlierIds = requests
-        .slice(0, uploadIndex)
-        .flatMap(({ bodyJSON }) => Object.keys(bodyJSON));
-      assert.ok(database.docs.has('mine'));
-      // A page of the feed with only a few pulled notes is compared as a whole.
-      assert.ok(earlierIds.length <= (NOTE_COUNT % 100) + 1);
-    });
-
     test('compares the notes of a filtered pull despite a limit on bodies', async (t) => {
       const { couch, url, db } = await setup(t, PouchDB);
       await db.replicate.from(url, { selector: { _id: { $gt: 'note-00000' } } });
@@ -332,6 +317,21 @@ describe('a restore that loses one pulled note is repaired', { timeout: 60_000 }
 });
 
 describe('a push after a pull', { timeout: 60_000 }, () => {
+  test('uploads an edit before it compares the pulled notes', async (t) => {
+    const { couch, database, url, db } = await setup(t, withWasm);
+    await db.replicate.from(url);
+    await db.put({ _id: 'mine' });
+    await db.replicate.to(url);
+    const requests = couch.findRequests(/_revs_diff|_bulk_docs/);
+    const uploadIndex = requests.findIndex(({ path }) => path.endsWith('_bulk_docs'));
+    const earlierIds = requests
+      .slice(0, uploadIndex)
+      .flatMap(({ bodyJSON }) => Object.keys(bodyJSON));
+    assert.ok(database.docs.has('mine'));
+    // A page of the feed with only a few pulled notes is compared as a whole.
+    assert.ok(earlierIds.length <= (NOTE_COUNT % 100) + 1);
+  });
+
   test('uploads a local leaf that conflicts with a pulled one', async (t) => {
     const { database, url, db } = await setup(t, withWasm);
     await db.put({ _id: 'note-00000', text: 'mine' });

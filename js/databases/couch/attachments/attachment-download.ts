@@ -12,6 +12,7 @@ import {
   type RequestContext,
   requestError,
 } from '../../../core/errors.ts';
+import { requireEngine } from '../../../engine/engine.ts';
 import { isThrottled, mayBeOutage, responseStatusOf } from '../../../http/error-classes.ts';
 import {
   type AdapterInit,
@@ -235,7 +236,7 @@ export class AttachmentDownload {
   }
 
   async #readAttachments(lookup: Lookup, cacheBuster = ''): Promise<Doc['_attachments']> {
-    const query = this.#options.planned.engine.queryOf(lookup);
+    const query = requireEngine().queryOf(lookup);
     const { _id: id, _rev: rev } = this.#doc;
     const row = hasSafeDocumentPath(id)
       ? await this.#getRevision(query, cacheBuster)

@@ -3,6 +3,7 @@
 import type { MultipartHost } from '../../../../pkg/engine.js';
 import { InvalidPartError } from '../../../core/errors.ts';
 import type { Log } from '../../../core/log.ts';
+import { requireEngine } from '../../../engine/engine.ts';
 import { readChunks } from '../../../http/body.ts';
 import { getHeader, type HttpResponse } from '../../../http/types.ts';
 import { createTextDecoder, isBytes } from '../../../platform/binary.ts';
@@ -94,7 +95,7 @@ export class BulkAttachmentRequest {
       },
     };
     try {
-      await this.#context.planned.engine.readMultipart(host, contentType);
+      await requireEngine().readMultipart(host, contentType);
     } catch (error) {
       // The engine throws a string if the response is malformed.
       throw isString(error) ? new InvalidPartError(error) : error;

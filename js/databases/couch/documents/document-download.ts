@@ -1,11 +1,13 @@
 // What has arrived for one document, from its first request until it is delivered. It is one item
-// of the planner, so its missing leaves share a request, and are retried and delivered together.
+// of the engine, so its missing leaves share a request, and are retried and delivered together.
 //
 // They arrive with stubs. The data of each comes from the target if that has the same
-// bytes, and otherwise from the request that the planner chooses.
+// bytes, and otherwise from the request that the engine chooses.
+import type { Outcome } from '../../../../pkg/engine.js';
 import { inspectError, revisionError } from '../../../core/errors.ts';
 import type { BinaryData } from '../../../platform/binary.ts';
 import { isWrapped } from '../../../pouchdb-internals/wrappers.ts';
+import type { RevisionRead } from '../../../protocol/bulk-get-results.ts';
 import { attachmentsOf, isCompressibleType, revisionOf } from '../../../protocol/revisions.ts';
 import type {
   Attachment,
@@ -23,17 +25,11 @@ import {
   toLackingFiles,
   totalStubBytes,
 } from '../../common/attachments.ts';
-import {
-  addOutcome,
-  type FetchResult,
-  type RevisionRead,
-  type Undelivered,
-} from '../../common/downloader.ts';
+import { type FetchResult, toResult, type Undelivered } from '../../common/fetch-result.ts';
 import type { Database } from '../../database.ts';
 import { AttachmentDownload, type SharedResponses } from '../attachments/attachment-download.ts';
 import type { ReceivedAttachments } from '../attachments/bulk-attachments.ts';
 import { integrityCheckerOf } from '../attachments/integrity.ts';
-import type { Outcome } from '../planned-request.ts';
 import type { Server } from '../server/server.ts';
 import type { DownloadContext } from '../streamed-request.ts';
 
@@ -60,12 +56,10 @@ export class DocumentDownload {
   #reads: RevisionRead[] = [];
   /** Why the document is not complete according to that response, if it is not. */
   #shortfall: (typeof SHORTFALLS)[number] | undefined;
-  /** The planner refers to these by their positions. */
+  /** The engine refers to these by their positions. */
   #lacking: LackingAttachment[] = [];
   #attachmentError: unknown;
   #sharesAttachment = false;
-  /** Set if the download has ended early. These files are then delivered instead of documents. */
-  #skippedFiles: LackingFiles[] | undefined;
 
   constructor({ id, leaves }: DocLeaves, source: Server) {
     this.#id = id;
@@ -92,9 +86,8 @@ export class DocumentDownload {
     return this.#lacking.some(({ isComplete }) => !isComplete);
   }
 
-  /** What the planner has to know to choose the next request. */
-  get plannerOutcome(): Outcome {
-    if (this.#skippedFiles) return 'done';
+  /** What the engine has to know to choose the next request. */
+  get outcome(): Outcome {
     if (this.#shortfall) return this.#shortfall;
     if (!this.lacksAttachments) return 'done';
     const stubs = this.#lacking.map(({ name, stub }): [string, Attachment] => [name, stub]);
@@ -104,27 +97,25 @@ export class DocumentDownload {
       compressibleBytes: totalStubBytes(compressible),
       docBytes: this.#allowsBulk ? totalJsonLength(this.docsWithFiles) : 0,
       allowsBulk: this.#allowsBulk,
+      isLarge: this.listLackingFiles().some(({ isLarge }) => isLarge),
     };
   }
 
   /**
-   * Adds the outcomes to `result`, and releases the documents, because the error of an earlier request
-   * may still refer to this object. A document is only added with the data of all its attachments.
+   * Returns the result, and releases the documents, because the error of an earlier request may still
+   * refer to this object. A document is only returned with all its leaves and their attachments.
    */
-  moveTo(result: FetchResult): void {
+  finish(): FetchResult {
     const lacking = this.#lacking.find(({ isComplete }) => !isComplete);
-    if (this.#skippedFiles) {
-      for (const files of this.#skippedFiles)
-        result.undelivered.push({ reason: 'skipped', ...files });
-    } else if (lacking) {
-      result.undelivered.push(this.#describeFailure(revisionOf(lacking.doc)));
-    } else if (this.#shortfall === 'error' || this.#shortfall === 'missing') {
-      const unread = this.#reads.filter(({ outcome }) => outcome.type === this.#shortfall);
-      for (const { revision, outcome } of unread) addOutcome(result, revision, outcome);
-    } else {
-      for (const { revision, outcome } of this.#reads) addOutcome(result, revision, outcome);
-    }
+    const isUnread = this.#shortfall === 'error' || this.#shortfall === 'missing';
+    const reads = this.#reads.filter(
+      ({ outcome }) => !isUnread || outcome.type === this.#shortfall,
+    );
+    const result = lacking
+      ? { docs: [], undelivered: [this.#describeFailure(revisionOf(lacking.doc))] }
+      : toResult(reads);
     this.#recordError(UNREAD_ERROR);
+    return result;
   }
 
   /**
@@ -167,11 +158,6 @@ export class DocumentDownload {
   /** Returns the attachments that need a download. Call this after {@link lookUpIn}. */
   listLackingFiles(): LackingFiles[] {
     return this.docs.map((doc) => toLackingFiles(doc, this.#neededBy(doc)));
-  }
-
-  /** Ends the download without the attachments. */
-  skip(files: LackingFiles[]): void {
-    this.#skippedFiles = files;
   }
 
   /** Stores the intact data of a response with all attachments. */

@@ -14,6 +14,7 @@ import { documentPath, hasSafeDocumentPath } from '../../../protocol/paths.ts';
 import { generationOf } from '../../../protocol/revisions.ts';
 import type { BulkGetEntry, BulkGetResult, RevisionRef } from '../../../protocol/types.ts';
 import { totalJsonLength } from '../../../util/json.ts';
+import { FinalError } from '../failures.ts';
 import {
   bulkGetInit,
   type DownloadContext,
@@ -27,13 +28,11 @@ const OPERATION = 'Fetching documents';
 export interface ReadOptions extends DownloadContext {
   /** Receives results that have passed the wrappers of `bulkGet`. */
   onPart: (part: ResultsPart) => void;
-  /** Is called if such a wrapper throws. A retry would not help. */
-  onWrapperError: (error: unknown) => void;
 }
 
 /** @throws if the request fails. The parts up to there remain valid. */
 export async function readRevisions(revisions: RevisionRef[], options: ReadOptions): Promise<void> {
-  const { source, onPart, onWrapperError } = options;
+  const { source, onPart } = options;
   if (!isWrapped(source.pouch, 'bulkGet')) return send(revisions, options);
 
   let failure: { error: unknown } | undefined;
@@ -55,7 +54,8 @@ export async function readRevisions(revisions: RevisionRef[], options: ReadOptio
     const results = await bulkGetWithHistories(source.pouch, query, respond);
     onPart({ results, byteCount, isLast: !failure });
   } catch (error) {
-    if (!failure) onWrapperError(error);
+    // A repeat would not help against a wrapper that throws.
+    if (!failure) throw new FinalError(error);
   }
   if (failure) throw failure.error;
 }

@@ -1,8 +1,8 @@
 // Remembers which optimized requests a server does not support, so that not every replication has
 // to find out again. Entries expire, because the server may be upgraded or a proxy reconfigured.
 //
-// This only covers what TypeScript chooses. The planner chooses among the forms of `_bulk_get`, and
-// remembers their failures itself (src/link/method_support.rs). No entry is in both.
+// This only covers what depends on the app's code or on the contents of documents. The engine
+// remembers the failures of its own choices (src/link.rs).
 import type { PouchInstance } from '../../../pouchdb-internals/members.ts';
 
 /**
@@ -12,7 +12,7 @@ import type { PouchInstance } from '../../../pouchdb-internals/members.ts';
 const UNSUPPORTED_FEATURE_TTL_MS = 600_000;
 
 /** `ownFeed` is disabled if a wrapper of `db.changes` changes its options. */
-export type Feature = 'ownFeed' | 'largePages' | 'optionalInfo' | 'attachmentLookup';
+export type Feature = 'ownFeed' | 'compression' | 'optionalInfo' | 'attachmentLookup';
 
 const capabilitiesByInstance = new WeakMap<PouchInstance, Capabilities>();
 

@@ -1,8 +1,11 @@
 // The connection to one database on a server, and what is known about both. The feed, downloads and
-// uploads of couch-database.ts send their requests through it.
+// uploads send their requests through it.
+import type { Lookup } from '../../../../pkg/engine.js';
 import { hideMisparsedUrl, messageOf } from '../../../core/errors.ts';
+import { maxBufferBytesOf } from '../../../core/options.ts';
 import { RestartRequiredError } from '../../../core/restarts.ts';
 import type { StatsCollector } from '../../../core/stats.ts';
+import { fetchWithEngine, requireEngine } from '../../../engine/engine.ts';
 import { hasTrapped } from '../../../engine/trap-guard.ts';
 import { parseJsonResponse, readText } from '../../../http/body.ts';
 import { HttpClient } from '../../../http/client.ts';
@@ -16,25 +19,25 @@ import {
   getHeader,
   type HttpResponse,
   isHtml,
+  JSON_HEADERS,
   type RequestBody,
   type RequestSettings,
 } from '../../../http/types.ts';
 import { diagnoseWithCredentials } from '../../../http/why-unreachable.ts';
-import { isNodeBuild, preconnect } from '../../../platform/environment.ts';
+import { globals, isNodeBuild, preconnect } from '../../../platform/environment.ts';
 import { CORE_METHODS } from '../../../pouchdb-internals/builtin-code.ts';
 import type { PouchInstance } from '../../../pouchdb-internals/members.ts';
 import { isBuiltinHttpMethod, isWrapped } from '../../../pouchdb-internals/wrappers.ts';
-import type { DatabaseInfo } from '../../../protocol/types.ts';
+import type { BulkGetEntry, DatabaseInfo } from '../../../protocol/types.ts';
 import type { Options } from '../../../public-types.ts';
 import { isRecord } from '../../../util/guards.ts';
 import { canonicalUrl, hasMalformedCredentials, redactedUrl } from '../../../util/url.ts';
-import { BaseRemoteDatabase } from '../../common/base-database.ts';
 import {
   adapterHeadersOf,
   createDefaultFetch,
   createPrivateAdapter,
 } from '../../common/private-adapter.ts';
-import { maxBufferBytesOf } from '../../common/read-sizer.ts';
+import { RemoteDatabase } from '../../database.ts';
 import { PartialDownloads } from '../attachments/partial-downloads.ts';
 import { SharedDownloads } from '../attachments/shared-downloads.ts';
 import { type Capabilities, capabilitiesOf } from './capabilities.ts';
@@ -58,7 +61,7 @@ export interface JsonRequest extends Pick<
   body?: RequestBody;
 }
 
-export abstract class Server extends BaseRemoteDatabase {
+export abstract class Server extends RemoteDatabase {
   /** An instance like the app's, whose requests pass through the plugin's client. */
   readonly adapter: PouchInstance;
   /** The URL of the database, with a trailing slash and without credentials. */
@@ -124,24 +127,25 @@ export abstract class Server extends BaseRemoteDatabase {
 
   // The connection
 
-  abstract prepareReads(): void;
+  /** Sends an empty `_bulk_get`, so that a browser has cached its CORS preflight, if it needs one. */
+  prepareReads(): void {
+    if (isNodeBuild() || !globals.origin || this.liveness.origin === globals.origin) return;
+    const operation = 'Priming the preflight cache';
+    this.lookUp('preflight', [], { operation }).catch(this.log.ignoreFailureOf(operation));
+  }
 
   /** Whether requests are known to have a password, from PouchDB or from the app's `fetch`. */
   get usesPassword(): boolean {
     return usesBasicAuth(this.#options.endpoint.headers) || this.client.login.hasSentPassword;
   }
 
-  get roundTripMs(): number {
-    return this.transport.roundTripMs ?? 0;
-  }
-
-  get whyUnusable(): string | undefined {
+  override get whyUnusable(): string | undefined {
     this.#whyUnusable ??= hasTrapped() ? 'the engine trapped' : findBypassedCode(this.pouch);
     return this.#whyUnusable;
   }
 
   /** Call this before each request, and before a prefetched result is used. */
-  assertUsable(): void {
+  override assertUsable(): void {
     const reason = this.whyUnusable;
     if (reason) throw new RestartRequiredError('routeUnusable', reason);
   }
@@ -156,14 +160,14 @@ export abstract class Server extends BaseRemoteDatabase {
     if (!this.transport.usesAppFetch) expectParallelRequests(this.baseUrl);
   }
 
-  resetConnections(): void {
+  override resetConnections(): void {
     this.client.resetConnections();
     this.infoCache.forget();
     this.identity.forget();
   }
 
   /** A checkpoint that is being written gets a few more seconds. */
-  close(): void {
+  override close(): void {
     this.client.close();
     this.partialDownloads.close();
     this.sharedDownloads.close();
@@ -188,11 +192,43 @@ export abstract class Server extends BaseRemoteDatabase {
     return parseJsonResponse(response, await readText(response), context);
   }
 
+  /** Like {@link requestJson}, for a POST whose body is JSON, and which the engine sends. */
+  async postJson(
+    path: string,
+    body: RequestBody,
+    request: JsonRequest,
+  ): Promise<Record<string, unknown>> {
+    const headers = { ...JSON_HEADERS, ...request.headers };
+    return this.requestJson(path, {
+      ...this.announce(path, 'POST'),
+      ...request,
+      method: 'POST',
+      body,
+      headers,
+    });
+  }
+
+  /** Like {@link postJson}, for an optional `_bulk_get` whose query the engine chooses. */
+  async lookUp(
+    lookup: Lookup,
+    docs: BulkGetEntry[],
+    request: JsonRequest,
+  ): Promise<Record<string, unknown>> {
+    const path = `_bulk_get?${requireEngine().queryOf(lookup)}`;
+    return this.postJson(path, JSON.stringify({ docs }), { ...request, isOptional: true });
+  }
+
+  /** Logs a request, and returns the settings with which the engine calls `fetch` for it. */
+  announce(path: string, method: string): RequestSettings {
+    this.log.debug(`Planned ${method} ${path}`);
+    return { callNativeFetch: fetchWithEngine };
+  }
+
   /**
    * Removes parts of a password that PouchDB has misparsed, and in a browser adds the setting that
    * blocks the request.
    */
-  async explainError(error: unknown): Promise<void> {
+  override async explainError(error: unknown): Promise<void> {
     if (!isRecord(error)) return;
     const { usesGlobalFetch, hasResponded, isUnreachable } = this.transport;
     const { pouch, origin, endpoint } = this.#options;
@@ -232,11 +268,11 @@ export abstract class Server extends BaseRemoteDatabase {
     return this.infoCache.readOptional();
   }
 
-  forgetInfo(): void {
+  override forgetInfo(): void {
     this.infoCache.forget();
   }
 
-  ensureExists(): Promise<void> {
+  override ensureExists(): Promise<void> {
     return this.infoCache.ensureExists();
   }
 

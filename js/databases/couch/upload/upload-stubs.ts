@@ -16,10 +16,8 @@
 import { computeDigest } from '../../../platform/md5.ts';
 import { docsOf, parseBulkGetResults } from '../../../protocol/bulk-get-results.ts';
 import { attachmentsOf, historyOf, isCompressibleType } from '../../../protocol/revisions.ts';
-import type { Attachment, Doc, LackingFiles } from '../../../protocol/types.ts';
+import type { Attachment, Doc, LackingFiles, RevisionRef } from '../../../protocol/types.ts';
 import { toLackingFiles, totalStubBytes } from '../../common/attachments.ts';
-import type { LookupRequest } from '../../common/write.ts';
-import { lookUp } from '../job.ts';
 import type { Server } from '../server/server.ts';
 import { binaryByteLengthOf, isBinary, isCopyable } from './upload-encoding.ts';
 
@@ -37,20 +35,27 @@ const LOOKUP_PAUSE_MS = 60_000;
 /** Reading a longer history from the source may take longer than uploading the data. */
 const MAX_CHECKED_REVISIONS = 100;
 
+/** What it takes to find out which attachments the server has. */
+export interface LookupRequest {
+  /** If their data is not read yet, the result predicts what an upload would leave out. */
+  docs: Doc[];
+  /** Reads a revision from the source, with stubs. Returns `undefined` if its content is unknown. */
+  readAncestor: (revision: RevisionRef) => Promise<Doc | undefined>;
+  signal: AbortSignal;
+}
+
 type NamedAttachment = [name: string, attachment: Attachment];
 
 /**
  * Copies the documents of which the server has attachments, with stubs in their place. It sends at
  * most one request, and never rejects: after a failure, the remaining documents get no copy.
- *
- * @param docs - If their data is not read yet, the copies predict what an upload would leave out.
  * @returns The copies by their originals.
  */
 export async function copyWithStubs(
-  docs: Doc[],
   target: Server,
   request: LookupRequest,
 ): Promise<Map<Doc, Doc>> {
+  const { docs } = request;
   const copies = new Map<Doc, Doc>();
   // The app's `fetch` only knows PouchDB's uploads, in which every attachment has data.
   if (target.transport.mayTransformBodies) return copies;
@@ -96,7 +101,7 @@ async function selectCandidates(
   for (const doc of docs) {
     const [, parentRev] = historyOf(doc);
     if (!parentRev || !isCopyable(doc) || !isWorthLookup(doc, attachmentsOf(doc))) continue;
-    const parent = await request.readAncestor?.({ id: doc._id, rev: parentRev });
+    const parent = await request.readAncestor({ id: doc._id, rev: parentRev });
     const inherited = parent ? sharedWith(parent, attachmentsOf(doc)) : attachmentsOf(doc);
     if (!isWorthLookup(doc, inherited)) continue;
     const hasOneReplica = (await target.optionalInfo())?.cluster?.n === 1;
@@ -118,7 +123,7 @@ async function neverReplaced(
   let remaining = attachments;
   // The oldest ancestors are the most likely to be compacted, which ends the search.
   for (const rev of history.slice(1).reverse()) {
-    const ancestor = await readAncestor?.({ id: doc._id, rev });
+    const ancestor = await readAncestor({ id: doc._id, rev });
     if (!ancestor || signal.aborted) return [];
     const addedLater = remaining.filter(([name]) => !ancestor._attachments?.[name]);
     remaining = [...sharedWith(ancestor, remaining), ...addedLater];
@@ -147,7 +152,7 @@ function sharedWith(ancestor: Doc, attachments: NamedAttachment[]): NamedAttachm
 /** For an entry without `rev`, `_bulk_get` only returns leaves. */
 export async function fetchLeaves(ids: string[], target: Server): Promise<Doc[]> {
   const entries = Array.from(new Set(ids), (id) => ({ id }));
-  const response = await lookUp(target, 'uploadBases', entries, {
+  const response = await target.lookUp('uploadBases', entries, {
     operation: OPERATION,
     timeoutMs: LOOKUP_TIMEOUT_MS,
   });
@@ -176,7 +181,7 @@ async function copyOntoBase(
   let { stubs } = base;
   for (const rev of history.slice(1, distance)) {
     if (stubs.length === 0 || signal.aborted) return undefined;
-    const ancestor = await readAncestor?.({ id: doc._id, rev });
+    const ancestor = await readAncestor({ id: doc._id, rev });
     stubs = ancestor ? sharedWith(ancestor, stubs) : [];
   }
   if (stubs.length === 0 || !doc._revisions) return undefined;
@@ -220,7 +225,7 @@ export async function findLargeUploads(
   const candidates = request.docs.filter(
     (doc) => doc._attachments && toLackingFiles(doc, attachmentsOf(doc)).isLarge,
   );
-  const copies = await copyWithStubs(candidates, target, request);
+  const copies = await copyWithStubs(target, { ...request, docs: candidates });
   const uploads = candidates.map((doc) => {
     const sent = copies.get(doc) ?? doc;
     const stubs = attachmentsOf(doc).filter(([name, stub]) => sent._attachments?.[name] === stub);

@@ -215,7 +215,8 @@ for (const [variant, PouchDB] of Object.entries({ withWasm, withoutWasm })) {
 
         await sync;
 
-        assert.ok(lacking.length > 1);
+        // Without the engine, the photos share one upload, as in PouchDB.
+        assert.ok(lacking.length > (docs === photos && PouchDB === withoutWasm ? 0 : 1));
         assert.deepEqual(shown, lacking);
       });
     }

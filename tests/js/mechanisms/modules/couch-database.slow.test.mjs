@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { postOnce } from '../../../../js/databases/couch/job.ts';
 import { openDatabase } from '../../../../js/databases/open.ts';
 import { LockoutGuard } from '../../../../js/http/lockout-guard.ts';
 import fastSync from '../../../../js/index.ts';
@@ -50,12 +49,12 @@ test('still sends reads after many writes were rejected with a 401', async (t) =
   const request = { operation: 'Testing' };
 
   for (let count = 0; count < 6; count++) {
-    await assert.rejects(postOnce(remote, '_bulk_docs', '{"docs":[]}', request), {
+    await assert.rejects(remote.postJson('_bulk_docs', '{"docs":[]}', request), {
       status: 401,
     });
   }
 
-  assert.deepEqual(await postOnce(remote, '_revs_diff', '{}', request), {});
+  assert.deepEqual(await remote.postJson('_revs_diff', '{}', request), {});
 });
 
 test('sets status and retryAfterMs on checkpoint errors with an HTML or JSON body', async (t) => {

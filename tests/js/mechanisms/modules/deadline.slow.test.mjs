@@ -5,7 +5,7 @@ import http from 'node:http';
 import { test } from 'node:test';
 import { openDatabase } from '../../../../js/databases/open.ts';
 import { StreamedRequest } from '../../../../js/databases/couch/streamed-request.ts';
-import { Job, postOnce } from '../../../../js/databases/couch/job.ts';
+import { PlannedRequest } from '../../../../js/databases/couch/planned-request.ts';
 import { createDeferred } from '../../../../js/util/async.ts';
 import { streamText } from '../../../../js/http/body.ts';
 import { RequestFailures } from '../../../../js/http/request-failures.ts';
@@ -53,39 +53,29 @@ function allowOneConnection(t) {
 async function startDownload(source, path = 'a/photo', isAttachment = true) {
   const controller = new AbortController();
   const headers = createDeferred();
-  let text = '';
-  async function send(planned) {
-    const request = new StreamedRequest('Testing', {
-      source: source,
-      planned,
-      stats: new StatsCollector(),
-    });
-    text = await request.send(path, { settings: { isAttachment } }, (response) => {
-      headers.resolve();
-      return request.read((onData) => streamText(response, onData));
-    });
-    planned.report(planned.items);
-  }
-  const job = new Job({
-    server: source,
-    settings: { kind: 'postOnce' },
-    send,
-    signal: controller.signal,
+  /** @type {any} */
+  const plan = { timeoutMs: source.liveness.stallTimeoutMs };
+  /** @type {any} */
+  const channel = { server: source, signal: controller.signal, onProgress() {} };
+  const planned = new PlannedRequest(plan, [path], channel);
+  const request = new StreamedRequest('Testing', { source, planned, stats: new StatsCollector() });
+  const body = request.send(path, { settings: { isAttachment } }, (response) => {
+    headers.resolve();
+    return request.read((onData) => streamText(response, onData));
   });
-  const body = job.run([path]).then(() => text);
   await headers.promise;
   return { request: controller, body };
 }
 
 function postDiff(remote) {
-  return postOnce(remote, '_revs_diff', '{}', { operation: 'Testing' });
+  return remote.postJson('_revs_diff', '{}', { operation: 'Testing' });
 }
 
 /** Asserts that `request` times out while `download` is still receiving data. */
 async function assertStallsDuring(request, download) {
   await assert.rejects(Promise.race([request, download.body]), STALLED);
   download.request.abort();
-  await assert.rejects(download.body, /cancelled/);
+  await assert.rejects(download.body, /aborted/);
 }
 
 test('attachments wait for the connection of earlier ones', async (t) => {

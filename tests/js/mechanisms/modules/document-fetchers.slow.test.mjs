@@ -1,14 +1,15 @@
-// Tests the downloader of the planned route against a server with faults. Complete replications are
+// Tests the downloads of the planned route against a server with faults. Complete replications are
 // compared in parity/fetcher-parity.slow.test.mjs.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { openDatabase } from '../../../../js/databases/open.ts';
+import { openDatabase, serverOf } from '../../../../js/databases/open.ts';
 import { LockoutGuard } from '../../../../js/http/lockout-guard.ts';
 import fastSync from '../../../../js/index.ts';
 import { Log } from '../../../../js/core/log.ts';
 import { StatsCollector } from '../../../../js/core/stats.ts';
+import { fetchDocuments, standaloneContextOf } from '../../../../js/transfer/transfer.ts';
 import { faults } from '../../../../tools/servers/fake-couchdb/index.mjs';
 import { loadFreshPouchDB, createLocalDb } from '../../../support/pouchdb.mjs';
 import { makeDocs, makeReplicatedDoc, makeRev, setupServer } from '../../../support/fixtures.mjs';
@@ -19,15 +20,10 @@ import {
 } from '../../../support/snapshot.mjs';
 import '../../../support/virtual-time.mjs';
 
-/** @import { CouchDatabase } from '../../../../js/databases/couch/couch-database.ts' */
-/** @import { DownloadContext } from '../../../../js/databases/common/downloader.ts' */
-/** @import { FetchResult } from '../../../../js/databases/common/downloader.ts' */
 /** @import { Doc, RevisionRef } from '../../../../js/protocol/types.ts' */
 /** @import { Options } from '../../../../js/public-types.ts' */
 /** @import { Database } from '../../../../tools/servers/fake-couchdb/database.mjs' */
 /** @import { FakeCouchDBOptions } from '../../../../tools/servers/fake-couchdb/index.mjs' */
-
-/** @typedef {DownloadContext & { source: CouchDatabase, signal: AbortSignal }} FetcherOptions */
 
 const PouchDB = loadFreshPouchDB().plugin(fastSync);
 const TEST_OPTIONS = { timeout: 60_000 };
@@ -35,8 +31,8 @@ const BULK_GET = { path: /_bulk_get/ };
 const ANY_REQUEST = { path: /./ };
 
 /**
- * Starts a server and creates an empty local database. `options` in the result is the argument with
- * which to create a fetcher between the two, and `abort` stops that fetcher.
+ * Starts a server and creates an empty local database. `options` in the result is for
+ * {@link fetchAll}, and `abort` stops that.
  *
  * @param {import('node:test').TestContext} t
  * @param {FakeCouchDBOptions & { docs?: number | object[], pluginOptions?: Options, user?: string
@@ -49,24 +45,18 @@ async function setupDatabases(t, { pluginOptions = {}, user, ...serverOptions } 
   const log = new Log();
   const openOptions = { stats, log, pluginOptions };
   const remote = new PouchDB(couch.dbUrl('db', { user }));
-  const source = /** @type {CouchDatabase} */ (await openDatabase(remote, openOptions));
+  const source = await openDatabase(remote, openOptions);
   const target = await openDatabase(db, openOptions);
   const controller = new AbortController();
   t.after(() => {
     controller.abort();
     source.close();
   });
-  /** @type {FetcherOptions} */
-  const options = { source, target, pluginOptions, stats, log, signal: controller.signal };
+  const options = {
+    ...standaloneContextOf(source, target, openOptions),
+    signal: controller.signal,
+  };
   return { couch, database, db, options, abort: () => controller.abort() };
-}
-
-/**
- * @param {FetcherOptions} options
- * @param {RevisionRef[]} revisions
- */
-function startJob(options, revisions) {
-  return options.source.createDownloader(options, { signal: options.signal }).enqueue(revisions);
 }
 
 /**
@@ -87,30 +77,12 @@ function toRevisions(docs) {
   return docs.map(({ _id, _rev }) => ({ id: _id, rev: _rev }));
 }
 
-/**
- * Fetches revisions, and merges all results. `counts` holds the documents in each result.
- *
- * @param {FetcherOptions} options
- * @param {RevisionRef[]} revisions
- */
-async function fetchAll(options, revisions, { waitForAll = false } = {}) {
-  const job = startJob(options, revisions);
-  /** @type {FetchResult[]} */
-  const results = [];
-  while (job.hasMore) {
-    const result = await job.next(waitForAll);
-    assert.ok(Object.values(result).flat().length > 0, 'a result covers no revision');
-    results.push(result);
-  }
-  const undelivered = results.flatMap((result) => result.undelivered);
-  return {
-    docs: results.flatMap(({ docs }) => docs),
-    missing: undelivered
-      .filter(({ reason }) => reason === 'missing')
-      .map(({ revision }) => revision),
-    failed: undelivered.filter((entry) => entry.reason === 'failed'),
-    counts: results.map(({ docs }) => docs.length),
-  };
+/** Fetches revisions until one fails. `counts` holds the number of documents in each part. */
+async function fetchAll(options, revisions) {
+  const parts = [];
+  const onDocs = (docs) => void parts.push(docs);
+  const error = await fetchDocuments(options, revisions, onDocs, options).catch((error) => error);
+  return { docs: parts.flat(), error, counts: parts.map(({ length }) => length) };
 }
 
 describe('fetching documents', TEST_OPTIONS, () => {
@@ -138,14 +110,6 @@ describe('fetching documents', TEST_OPTIONS, () => {
     assertSameDatabase(takeServerSnapshot(database), await takeSnapshot(db));
   });
 
-  test('returns all revisions in one result with waitForAll', async (t) => {
-    const { database, options } = await setupDatabases(t, { docs: 300 });
-
-    const { counts } = await fetchAll(options, listLeaves(database), { waitForAll: true });
-
-    assert.deepEqual(counts, [300]);
-  });
-
   test('fetches every revision despite a series of transient faults', async (t) => {
     const { couch, database, options } = await setupDatabases(t, {
       docs: 700,
@@ -167,9 +131,9 @@ describe('fetching documents', TEST_OPTIONS, () => {
     }
     const revisions = listLeaves(database);
 
-    const { docs, failed } = await fetchAll(options, revisions);
+    const { docs, error } = await fetchAll(options, revisions);
 
-    assert.deepEqual([toRevisions(docs), failed], [revisions, []]);
+    assert.deepEqual([toRevisions(docs), error], [revisions, undefined]);
   });
 
   for (const [response, action] of Object.entries({
@@ -182,14 +146,10 @@ describe('fetching documents', TEST_OPTIONS, () => {
         const { couch, database, options } = await setupDatabases(t, { docs: 200 });
         couch.faults.add({ when: faults.requestContains(blockedId), times: Infinity, action });
 
-        const { docs, failed } = await fetchAll(options, listLeaves(database));
+        const { docs, error } = await fetchAll(options, listLeaves(database));
 
-        assert.equal(docs.length, 199);
-        assert.deepEqual(
-          failed.map(({ revision }) => revision.id),
-          [blockedId],
-        );
-        assert.equal(Reflect.get(failed[0].error, 'id'), blockedId);
+        assert.equal(docs.length, Number(blockedId.slice(-5)));
+        assert.equal(error.id, blockedId);
         const requestCount = couch.countRequests(/_bulk_get|note/);
         // If its very first `_bulk_get` fails, PouchDB sends a GET for each document too.
         const maxCount = blockedId === 'note-00000' ? 210 : 60;
@@ -202,9 +162,9 @@ describe('fetching documents', TEST_OPTIONS, () => {
       const revision = listLeaves(database)[3];
       couch.faults.add({ when: faults.requestContains(revision.id), times: Infinity, action });
 
-      const { docs, failed } = await fetchAll(options, [revision]);
+      const { docs, error } = await fetchAll(options, [revision]);
 
-      assert.deepEqual([docs.length, failed.length], [0, 1]);
+      assert.deepEqual([docs.length, error.id], [0, revision.id]);
     });
   }
 
@@ -217,9 +177,9 @@ describe('fetching documents', TEST_OPTIONS, () => {
       const { couch, database, options } = await setupDatabases(t, { docs: 500 });
       couch.faults.add({ when: ANY_REQUEST, times: Infinity, action });
 
-      const job = startJob(options, listLeaves(database));
+      const { docs, error } = await fetchAll(options, listLeaves(database));
 
-      await assert.rejects(job.next(false));
+      assert.ok(error && docs.length === 0);
       assert.ok(couch.countRequests() < 60, `${couch.countRequests()} requests`);
     });
   }
@@ -230,18 +190,18 @@ describe('fetching documents', TEST_OPTIONS, () => {
       users: { admin: 'secret' },
       user: 'admin',
     });
-    await options.source.isCouchDB();
+    await serverOf(options.source)?.isCouchDB();
     couch.clearLog();
     const body = { error: 'unauthorized', reason: 'Name or password is incorrect.' };
     couch.faults.add({ when: ANY_REQUEST, times: Infinity, action: faults.status(401, body) });
 
-    const job = startJob(options, listLeaves(database));
+    const { error } = await fetchAll(options, listLeaves(database));
 
-    await assert.rejects(job.next(false), { name: 'unauthorized', status: 401 });
+    assert.deepEqual([error.name, error.status], ['unauthorized', 401]);
     assert.ok(couch.countRequests() <= 3, `${couch.countRequests()} requests`);
   });
 
-  test('falls back to single GETs without _bulk_get, also in later fetchers', async (t) => {
+  test('falls back to single GETs without _bulk_get, also in later transfers', async (t) => {
     const { couch, database, options, abort } = await setupDatabases(t, { docs: 60 });
     couch.faults.add({
       when: BULK_GET,
@@ -255,13 +215,9 @@ describe('fetching documents', TEST_OPTIONS, () => {
     });
     const revisions = listLeaves(database);
 
-    const { docs, failed } = await fetchAll(options, revisions);
+    const { docs, error } = await fetchAll(options, revisions);
 
-    assert.equal(docs.length, 59);
-    assert.deepEqual(
-      failed.map(({ revision }) => revision.id),
-      ['note-00010'],
-    );
+    assert.deepEqual([docs.length, error.id], [10, 'note-00010']);
 
     abort();
     couch.clearLog();
@@ -302,17 +258,15 @@ describe('fetching documents', TEST_OPTIONS, () => {
       text: 'x'.repeat(index % 3 === 0 ? 200_000 : 20),
     }));
 
-    for (const waitForAll of [true, false]) {
-      const { database, options } = await setupDatabases(t, {
-        docs: sourceDocs,
-        pluginOptions: { maxBufferBytes: 65_536 },
-      });
-      const revisions = listLeaves(database);
+    const { database, options } = await setupDatabases(t, {
+      docs: sourceDocs,
+      pluginOptions: { maxBufferBytes: 65_536 },
+    });
+    const revisions = listLeaves(database);
 
-      const { docs } = await fetchAll(options, revisions, { waitForAll });
+    const { docs } = await fetchAll(options, revisions);
 
-      assert.deepEqual(toRevisions(docs), revisions);
-    }
+    assert.deepEqual(toRevisions(docs), revisions);
   });
 
   test('replaces superseded revisions with their leaves, and reports missing ones', async (t) => {
@@ -331,12 +285,12 @@ describe('fetching documents', TEST_OPTIONS, () => {
       { new_edits: false },
     );
     database.compact();
-    const ids = ['edited', 'absent', 'conflicted', 'unchanged'];
+    const ids = ['edited', 'conflicted', 'unchanged', 'absent'];
     const revisions = ids.map((id) => ({ id, rev: firstRev }));
 
-    const { docs, missing } = await fetchAll(options, revisions);
+    const { docs, error } = await fetchAll(options, revisions);
 
-    assert.deepEqual(missing, [{ id: 'absent', rev: firstRev }]);
+    assert.match(error.message, /^absent at .* missing$/);
     const fetchedIds = new Set(docs.map(({ _id }) => _id));
     assert.deepEqual(fetchedIds, new Set(['edited', 'conflicted', 'unchanged']));
     for (const doc of docs) assert.ok(doc._revisions, `${doc._id} has a revision history`);
@@ -353,21 +307,20 @@ describe('fetching documents', TEST_OPTIONS, () => {
       action: faults.delay(3_000),
     });
 
-    const { docs, failed } = await fetchAll(options, listLeaves(database));
+    const { docs, error } = await fetchAll(options, listLeaves(database));
 
-    assert.deepEqual([docs.length, failed], [3, []]);
+    assert.deepEqual([docs.length, error], [3, undefined]);
     assert.ok(options.stats.snapshot().retries > 0);
   });
 
-  test('rejects pending calls and sends no more requests after an abort', async (t) => {
+  test('rejects and sends no more requests after an abort', async (t) => {
     const { couch, database, options, abort } = await setupDatabases(t, { docs: 100 });
     couch.faults.add({ when: BULK_GET, times: Infinity, action: faults.delay(50) });
-    const job = startJob(options, listLeaves(database));
-
     setTimeout(abort, 20);
 
-    await assert.rejects(job.next(true));
-    await assert.rejects(job.next(false), /cancelled/);
+    const { error } = await fetchAll(options, listLeaves(database));
+
+    assert.match(error.message, /cancelled/);
     // Requests that were already sent may still reach the server.
     await sleep(100);
     const requestCount = couch.countRequests();

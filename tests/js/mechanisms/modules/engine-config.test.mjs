@@ -1,78 +1,69 @@
-// The engine reads its settings with getters. These tests check that they reach the planner, and
-// that it rejects names that it does not know.
+// The engine reads its settings with getters. These tests check that they reach the attempt, and
+// that it stops at names that it does not know.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setImmediate as nextTask } from 'node:timers/promises';
 import { loadEngine } from '../../../../js/engine/load-engine.ts';
+import { onTrap } from '../../../../js/engine/trap-guard.ts';
 
-/** @import { JobKind, JobSettings, RequestPlan } from '../../../../pkg/engine.js' */
+const { Attempt, Link } = await loadEngine();
 
-const Engine = await loadEngine();
-
-/** @type {JobSettings & Extract<JobKind, { kind: 'read' }>} */
 const SETTINGS = {
-  kind: 'read',
-  isLowPriority: false,
-  concurrency: undefined,
-  maxDocs: undefined,
+  task: 'fetch',
+  isTargetLocal: true,
   connections: 6,
   maxBufferBytes: 16_000_000,
   stallTimeoutMs: 20_000,
-  roundTripMs: 0,
-  reportedDocBytes: 500,
+  care: 'none',
+  predecessor: 'none',
+};
+
+const TRAITS = {
   isCouchDB: true,
+  reportedDocBytes: 500,
   allowsMultipart: true,
   streamsResponses: true,
   streamsResults: true,
-  maxFailures: undefined,
 };
 
-function createEngine() {
-  return new Engine({ setTimer: () => () => {} }, 1);
+function createAttempt(settings) {
+  return new Attempt({ ...SETTINGS, ...settings }, new Link(), new Link(), 1);
 }
 
-/**
- * Queues 1,000 revisions, and returns their requests, which never get a response.
- *
- * @param {Partial<typeof SETTINGS>} overrides
- */
-async function planRequests(overrides) {
-  /** @type {RequestPlan[]} */
+/** Lists 1,000 rows, and returns their downloads, which never get a response. */
+function planRequests(settings, traits) {
+  const attempt = createAttempt(settings);
+  attempt.described({ ...TRAITS, ...traits });
+  attempt.listed(new Uint32Array(2 * 1_000), 1_000, 0, 0, false);
   const plans = [];
-  /** @type {any} */
-  const host = { send: (plan) => new Promise(() => plans.push(plan)) };
-  const engine = createEngine();
-  const job = engine.open({ ...SETTINGS, ...overrides }, host);
-  engine.enqueue(job, new Array(1000).fill(0));
-  await nextTask();
+  for (let next = attempt.poll(); next; next = attempt.poll())
+    if (next.type === 'send') plans.push(next.request);
   return plans;
 }
 
-test('limits the requests by concurrency', async () => {
-  assert.equal((await planRequests({ concurrency: 2 })).length, 2);
+test('limits the requests by concurrency', () => {
+  assert.equal(planRequests({ concurrency: 2 }).length, 2);
 });
 
-test('limits the responses by maxBufferBytes, which may have a fraction', async () => {
-  const plans = await planRequests({ maxBufferBytes: 20_000.5 });
+test('limits the responses by maxBufferBytes, which may have a fraction', () => {
+  const plans = planRequests({ maxBufferBytes: 20_000.5 });
   assert.deepEqual(
     plans.map(({ maxResponseBytes }) => maxResponseBytes),
     [5_000],
   );
 });
 
-test('chooses the parameters for the server, and passes on the timeout', async () => {
-  const [plan] = await planRequests({ isCouchDB: false, stallTimeoutMs: 1234 });
+test('chooses the parameters for the server, and passes on the timeout', () => {
+  const [plan] = planRequests({ stallTimeoutMs: 1234 }, { isCouchDB: false });
   assert.deepEqual([plan.bulkGetPath, plan.timeoutMs], ['_bulk_get?revs=true&latest=true', 1234]);
 });
 
-test('rejects an unknown kind of job, lookup and outcome', () => {
+// This affects the whole process, so it comes last.
+test('stops the engine if the host reports an unknown class of error', async () => {
   /** @type {any} */
-  const engine = createEngine();
-  assert.throws(() => engine.open({ ...SETTINGS, kind: 'reed' }, {}), /unknown kind of job: reed/);
-  assert.throws(() => engine.queryOf('everything'), /unknown lookup: everything/);
-  const job = engine.open(SETTINGS, {});
-  const results = [{ index: 0, outcome: 'lost' }];
-  const report = () => engine.reportResults(job, 0, new Uint32Array(), results, 0);
-  assert.throws(report, /unknown outcome: lost/);
+  const failure = { errorClass: 'solarFlare' };
+  createAttempt().ended(1, failure);
+
+  const { message } = await new Promise((resolve) => onTrap(resolve));
+  assert.match(message, /unknown name/);
 });

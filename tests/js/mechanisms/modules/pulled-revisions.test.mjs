@@ -20,10 +20,10 @@ function attach(pulled, { isPull }) {
 
 function pull(name, pageCount, rowCount = 10_000) {
   const pulled = pulledInto(name);
-  const hooks = attach(pulled, { isPull: true });
+  const listeners = attach(pulled, { isPull: true });
   for (let page = 0; page < pageCount; page++) {
     const revisions = Array.from({ length: rowCount }, (_, row) => revisionOf(page, row));
-    hooks.beforeWrite(revisions.map(({ id, rev }) => ({ _id: id, _rev: rev })));
+    listeners.writing({ docs: revisions.map(({ id, rev }) => ({ _id: id, _rev: rev })) });
   }
   return pulled;
 }
@@ -58,7 +58,7 @@ test('remembers the pulls of 50 databases', () => {
 test('forgets only the revisions that a push has passed', () => {
   const pulled = pull('synced', 2, 1);
 
-  attach(pulled, { isPull: false }).afterAdvance({ changes: [{ leaves: [revisionOf(0, 0)] }] });
+  attach(pulled, { isPull: false }).batchFinished({ changes: [{ leaves: [revisionOf(0, 0)] }] });
 
   assert.equal(pulled.has(revisionOf(0, 0)), false);
   assert.equal(pulled.has(revisionOf(1, 0)), true);

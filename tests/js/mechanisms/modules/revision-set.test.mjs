@@ -13,7 +13,7 @@ test('a set lists each revision once, next to the others of its document', () =>
   const set = new RevisionSet([winner, other, loser, { ...winner }]);
 
   assert.deepEqual(set.list(), [winner, loser, other]);
-  assert.deepEqual([set.size, set.documentCount], [3, 2]);
+  assert.equal(set.size, 3);
 });
 
 test('a document leaves a set with its last revision', () => {
