@@ -12,7 +12,7 @@ import type { RevisionSet } from '../protocol/revision-set.ts';
 import { attachmentsOf, isDeletion } from '../protocol/revisions.ts';
 import type { Change, Doc } from '../protocol/types.ts';
 import { throwIfAborted } from '../util/async.ts';
-import { totalJsonLength } from '../util/json.ts';
+import { utf8Length } from '../util/json.ts';
 import { chunksOf, groupBy } from '../util/lists.ts';
 import { findRemovals } from './removals.ts';
 import type { SideTransfers, TransferOptions } from './types.ts';
@@ -20,6 +20,9 @@ import { errorOf, isReadFailure, isWithheldByApp, recordOmissions } from './unde
 
 /** The app's own `bulkGet` was written for PouchDB, which has at most two calls at a time. */
 const MAX_CHANGES_FOR_APP = 2 * BUILTIN_BATCH_SIZE;
+
+/** Groups only share an upload up to nginx's default limit. Beyond it, they may be sent in vain. */
+const MAX_SHARED_UPLOAD_BYTES = 1_000_000;
 
 /** The documents of one write. */
 export interface ReadPart {
@@ -35,7 +38,7 @@ interface Group {
   changes: Change[];
   docs: Doc[];
   undelivered: Undelivered[];
-  /** Its size with attachments, or `Infinity` if it needs a write of its own. */
+  /** Its size with attachments in base64, or `Infinity` if it needs a write of its own. */
   weight: number;
 }
 
@@ -77,6 +80,8 @@ export class PlainReader {
       .filter((group) => group.length > 0);
     // A call of a local database costs no round trip, but each upload does.
     const collectsReads = !this.#source.isRemote && context.target.isRemote && !this.isCareful;
+    const maxUploadBytes = context.target.isRemote ? MAX_SHARED_UPLOAD_BYTES : Infinity;
+    const maxWriteBytes = Math.min(this.#maxBytes, maxUploadBytes);
     const ready: Group[] = [];
     while (unread.length > 0) {
       const maxCount = this.isCareful ? 0 : this.#changesPerRead;
@@ -85,11 +90,9 @@ export class PlainReader {
       const mayGrow = () =>
         collectsReads &&
         unread.length > 0 &&
-        ready.reduce((sum, { weight }) => sum + weight, 0) < this.#maxBytes;
+        ready.reduce((sum, { weight }) => sum + weight, 0) < maxWriteBytes;
       while (ready.length > 0 && !mayGrow())
-        await store(
-          await this.#complete(takeWithin(ready, this.#maxBytes, ({ weight }) => weight)),
-        );
+        await store(await this.#complete(takeWithin(ready, maxWriteBytes, ({ weight }) => weight)));
       this.isCareful &&= care === 'always';
     }
   }
@@ -105,7 +108,7 @@ export class PlainReader {
     const listed = await source.readDocuments(revisions, options.batch_size, signal);
     const read = (await this.#followEdits(changes)?.(listed)) ?? listed;
     const sample = read.docs.slice(-BUILTIN_BATCH_SIZE);
-    const bytesPerDoc = totalJsonLength(sample) / Math.max(1, sample.length);
+    const bytesPerDoc = utf8Length(JSON.stringify(sample)) / Math.max(1, sample.length);
     const byteCount = bytesPerDoc * read.docs.length;
     const maxCount = source.isUnmodified('bulkGet') ? Infinity : MAX_CHANGES_FOR_APP;
     if (source.isRemote)
@@ -130,7 +133,7 @@ export class PlainReader {
         undelivered: group.flatMap(({ id }) => undeliveredById.get(id) ?? []),
         weight: goesAlone
           ? Infinity
-          : bytesPerDoc * docs.length + totalStubBytes(docs.flatMap(attachmentsOf)),
+          : bytesPerDoc * docs.length + (totalStubBytes(docs.flatMap(attachmentsOf)) * 4) / 3,
       };
     });
   }

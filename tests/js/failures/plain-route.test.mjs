@@ -5,8 +5,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { pendingUploads } from '../../../dist/index.js';
 import { faults } from '../../../tools/servers/fake-couchdb/index.mjs';
-import { makeDocs } from '../../support/fixtures.mjs';
-import { createPouchVariants } from '../../support/pouchdb.mjs';
+import { makeDocs, setupServer } from '../../support/fixtures.mjs';
+import { createLocalDb, createPouchVariants } from '../../support/pouchdb.mjs';
 import { recordEvents, waitForEvent } from '../../support/record-events.mjs';
 import '../../support/virtual-time.mjs';
 import { DOC_COUNT, ENDPOINTS, makeDocsWithFiles, setupTransfer } from './transfer-fixtures.mjs';
@@ -136,4 +136,18 @@ test('changes the route of both directions of a live sync', async (t) => {
   await waitForEvent(sync.pull, 'change');
   sync.cancel();
   assert.ifError((await ended).error);
+});
+
+test('sends no upload in vain to a proxy that takes one megabyte', async (t) => {
+  const { couch, database, url } = await setupServer(t);
+  const db = createLocalDb(t, withoutWasm);
+  // Each of these characters has three bytes.
+  await db.bulkDocs(makeDocs(1_200).map(({ _id }) => ({ _id, text: '漢'.repeat(700) })));
+  const when = ({ bytesIn }) => bytesIn > 1 << 20;
+  const limit = couch.faults.add({ when, times: Infinity, action: faults.html(413) });
+
+  await db.replicate.to(url);
+
+  assert.deepEqual([database.docs.size, limit.hits], [1_200, 0]);
+  assert.ok(couch.countRequests(/_bulk_docs/) <= 5);
 });
