@@ -35,6 +35,7 @@ export class Attempt {
   #step: Step = 'starting';
   #protectedCount = 0;
   #postponedEnd: AttemptEnd | undefined;
+  #wasCancelled = false;
 
   constructor(options: AttemptOptions) {
     this.#options = options;
@@ -59,6 +60,10 @@ export class Attempt {
   /** Whether the attempt will end when {@link withoutInterruption} returns. */
   get isEnding(): boolean {
     return this.#postponedEnd !== undefined;
+  }
+
+  get wasCancelled(): boolean {
+    return this.#wasCancelled;
   }
 
   /** @throws if the attempt has ended. */
@@ -88,6 +93,7 @@ export class Attempt {
       if (this.#postponedEnd?.type !== 'failed') this.#postponedEnd = end;
       return;
     }
+    this.#wasCancelled ||= end.type === 'cancelled';
     this.#ended.resolve(end);
     this.#controller.abort();
   }

@@ -394,10 +394,10 @@ export class Startup {
       guard: this.#guard,
       outageProbe,
       failures,
-
       ownCheckpoint,
       prepareQuorumCheck: () => prepareQuorumCheck(this.#context),
       onError: (error) => this.#onCheckpointError(error),
+      wasCancelled: () => this.#attempt.wasCancelled,
       log,
       signal,
     });

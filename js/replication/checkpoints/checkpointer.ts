@@ -59,13 +59,13 @@ export interface CheckpointerOptions {
   guard: OutageGuard;
   outageProbe: OutageProbe;
   failures: RequestFailures;
-
   /** Only for a replication with a filter. */
   ownCheckpoint: OwnCheckpoint | undefined;
   /** A cluster node that is cut off may only reveal that in its response to a checkpoint. */
   prepareQuorumCheck: () => () => Promise<void>;
   /** Is called if a write or a check in the background fails. */
   onError: (error: unknown) => void;
+  wasCancelled: () => boolean;
   log: Log;
   /**
    * When this aborts, a scheduled checkpoint is written without retries, and no further one is
@@ -422,7 +422,7 @@ export class Checkpointer {
     await checkQuorum();
     if (!isWritten) return;
     // As in PouchDB, a push that is cancelled meanwhile leaves the source at its earlier position.
-    if (target.isRemote && signal.aborted && !isFinal) return;
+    if (target.isRemote && this.#options.wasCancelled() && !isFinal) return;
     if (!isSourceFirst) await this.#writeSource(position, settings);
     throwIfAborted(this.#abandon.signal);
     this.#hasAdvanced = true;

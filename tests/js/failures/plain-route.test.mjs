@@ -151,3 +151,19 @@ test('sends no upload in vain to a proxy that takes one megabyte', async (t) => 
   assert.deepEqual([database.docs.size, limit.hits], [1_200, 0]);
   assert.ok(couch.countRequests(/_bulk_docs/) <= 5);
 });
+
+test('finishes the checkpoint that is being written when the next batch fails', async (t) => {
+  const { couch, url } = await setupServer(t);
+  const db = createLocalDb(t, withoutWasm);
+  await db.bulkDocs(makeDocs(2));
+  couch.faults.add({ when: { method: 'PUT', path: /_local/ }, action: faults.delay(500) });
+  const row = { id: 'note-00001', error: 'internal_server_error' };
+  couch.faults.add({ when: { path: /_bulk_docs/ }, after: 1, action: faults.status(201, [row]) });
+  await assert.rejects(db.replicate.to(url, { batch_size: 1 }));
+  couch.clearLog();
+
+  await db.replicate.to(url);
+
+  const compared = couch.findRequests(/_revs_diff/).map(({ bodyJSON }) => Object.keys(bodyJSON));
+  assert.deepEqual(compared, [['note-00001']]);
+});
