@@ -32,6 +32,9 @@ use crate::settings::{BUILTIN_BATCH_SIZE, SourceTraits};
 use crate::time::{Duration, Timestamp};
 use crate::timeouts::Timeout;
 
+/// Uploading this much in vain takes about one round trip on a slow uplink, as the diff would.
+const MAX_UNCOMPARED_BYTES: u64 = 8_000;
+
 /// What the first pass has in flight. Every lane considers that before it adds a request.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Load {
@@ -152,6 +155,7 @@ impl Lane {
             timeout: self.timeout_for(&selection, link),
             max_response_bytes: can_cut_off
                 .then(|| lane.sizer(link).max_response_bytes(keys.len())),
+            max_upload_bytes: (*method == Method::AssumeEdits).then_some(MAX_UNCOMPARED_BYTES),
         };
         if lane.uses_network(*method) {
             link.throttle(lane.traffic).on_sent(context.now);

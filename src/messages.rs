@@ -165,8 +165,10 @@ pub struct StagedDocument {
     pub bytes: u64,
     /// Whether it has attachments.
     pub has_files: bool,
-    /// It must not share a request with earlier documents.
-    pub starts_request: bool,
+    /// Whether it is a design document.
+    pub is_design: bool,
+    /// Whether it has a `validate_doc_update`.
+    pub has_validator: bool,
 }
 
 /// Which of the errors that the host keeps has ended something.

@@ -143,6 +143,8 @@ pub struct Request {
     /// A response of this size holds much larger documents than expected. The host should then
     /// report its complete results, and fail the request. That does not count as a failure.
     pub max_response_bytes: Option<u64>,
+    /// [`Method::AssumeEdits`] does not hold if the upload of the items would be larger than this.
+    pub max_upload_bytes: Option<u64>,
 }
 
 impl Request {
@@ -233,6 +235,8 @@ pub struct PageRequest {
     pub limit: usize,
     /// Asks CouchDB to compute a sequence for only one row in this many.
     pub seq_interval: Option<usize>,
+    /// If the host knows that a backlog follows, it lists the first rows once this many have arrived.
+    pub early_rows: Option<usize>,
     /// The size at which the host cuts off the response. That does not count as a failure.
     pub max_bytes: Option<u64>,
     /// How long the request may go without receiving data.

@@ -214,18 +214,19 @@ impl Attempt {
         self.handle(Event::Report(convert::pass_from_js(pass), report));
     }
 
-    /// `documents` has four numbers for each: its position or -1, its size, and two booleans.
+    /// `documents` has five numbers for each: its position or -1, its size, and three booleans.
     pub fn staged(
         &mut self,
         #[wasm_bindgen(unchecked_param_type = "PassId")] pass: &JsValue,
         documents: &[u32],
     ) {
         let to_document =
-            |&[position, bytes, has_files, starts_request]: &[u32; 4]| StagedDocument {
+            |&[position, bytes, has_files, is_design, has_validator]: &[u32; 5]| StagedDocument {
                 position: (position != u32::MAX).then_some(position as usize),
                 bytes: bytes.into(),
                 has_files: has_files != 0,
-                starts_request: starts_request != 0,
+                is_design: is_design != 0,
+                has_validator: has_validator != 0,
             };
         let documents = documents.as_chunks().0.iter().map(to_document).collect();
         self.handle(Event::Report(

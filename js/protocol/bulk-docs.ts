@@ -2,9 +2,8 @@
 // See https://docs.couchdb.org/en/stable/api/database/bulk-api.html#db-bulk-docs
 import { badShapeError, inspectError, type RequestContext } from '../core/errors.ts';
 import { getNumber, getString, isArray, isRecord } from '../util/guards.ts';
-import { isDesignDocId } from './paths.ts';
 import { attachmentsOf, revisionOf } from './revisions.ts';
-import type { Attachment, BulkDocsResult, Doc, WholeDocument } from './types.ts';
+import type { Attachment, BulkDocsResult, Doc } from './types.ts';
 
 /** The fields of an attachment that PouchDB uploads (`cleanDocs` in pouchdb-core). */
 const UPLOADED_FIELDS = ['data', 'digest', 'content_type', 'length', 'revpos', 'stub'];
@@ -15,29 +14,6 @@ export function uploadedAttachmentsOf(doc: Doc): [string, Attachment][] {
     const fields = Object.entries(attachment).filter(([field]) => UPLOADED_FIELDS.includes(field));
     return [name, Object.fromEntries(fields)];
   });
-}
-
-/**
- * Divides documents into consecutive groups that must not share a request. Some may be empty. With
- * PouchDB, a design document's `validate_doc_update` applies from the next batch on. So a group ends
- * with that batch, and starts with the validator, to make it likely that they share a request.
- *
- * @param batchSize - The `batch_size` that PouchDB would use.
- */
-export function splitAtDesignDocs(
-  documents: WholeDocument[],
-  batchSize: number,
-): WholeDocument[][] {
-  const groups: WholeDocument[][] = [];
-  let groupStart = 0;
-  for (const [index, leaves] of documents.entries()) {
-    if (!isDesignDocId(leaves[0]._id) || index < groupStart) continue;
-    const batchEnd = index - (index % batchSize) + batchSize;
-    const start = leaves.some((doc) => doc.validate_doc_update) ? index : groupStart;
-    groups.push(documents.slice(groupStart, start), documents.slice(start, batchEnd));
-    groupStart = batchEnd;
-  }
-  return [...groups, documents.slice(groupStart)];
 }
 
 /**

@@ -18,9 +18,6 @@ import { utf8Length } from '../util/json.ts';
 import type { Host } from './host.ts';
 import type { Row } from './rows.ts';
 
-/** Uploading this much in vain takes about one round trip on a slow uplink, as the diff would. */
-const MAX_UNCOMPARED_BYTES = 8_000;
-
 export async function compareRows(request: PlannedRequest<Row>, host: Host): Promise<void> {
   const { target, stats } = host.context;
   await host.options.writtenAhead;
@@ -49,7 +46,8 @@ export async function assumeAbsent(request: PlannedRequest<Row>, host: Host): Pr
 export async function assumeEdits(request: PlannedRequest<Row>, host: Host): Promise<void> {
   const rows = request.items;
   const changes = rows.map(({ change }) => change);
-  const areNew = maySkipDiff(rows, host) && (await areNewEdits(changes, host));
+  const areNew =
+    maySkipDiff(rows, host) && (await areNewEdits(changes, request.plan.maxUploadBytes ?? 0, host));
   // The feed of the `indexeddb` adapter may repeat these rows before their upload is recorded.
   if (areNew) host.comparesUpToSeq = Math.max(...changes.map(({ seq }) => seqNumber(seq)));
   for (const row of rows) row.isAssumed = areNew;
@@ -88,7 +86,11 @@ function maySkipDiff(rows: Row[], { context, comparesUpToSeq }: Host): boolean {
 }
 
 /** Whether the server most likely has none of these revisions, and their upload is small. */
-async function areNewEdits(changes: Change[], { context, options }: Host): Promise<boolean> {
+async function areNewEdits(
+  changes: Change[],
+  maxBytes: number,
+  { context, options }: Host,
+): Promise<boolean> {
   const { source, events } = context;
   const pulls = options.hints?.pulls;
   const leaves = leavesOfAll(changes);
@@ -100,7 +102,7 @@ async function areNewEdits(changes: Change[], { context, options }: Host): Promi
   for (const leaf of leaves) {
     const doc = await source.readUntransformed?.(leaf);
     byteCount += doc ? uploadBytesOf(doc) : Infinity;
-    if (byteCount > MAX_UNCOMPARED_BYTES) return false;
+    if (byteCount > maxBytes) return false;
   }
   if (leaves.some((leaf) => pulls.has(leaf))) return false;
   const doubtful: Change[] = [];

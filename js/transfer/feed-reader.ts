@@ -33,7 +33,6 @@ export class FeedReader {
           ...feedOptions,
           stats: context.stats,
           failures: context.failures,
-          hurriesFirstRows: !context.target.isRemote,
           onRows: (listing) => this.#list(listing),
         })
       : new PouchFeed(asPouchDatabase(context.source), feedOptions);

@@ -2,12 +2,11 @@
 // which divides them into requests to a server, or into calls of a local database.
 
 import type { Cause, PassId, RequestPlan } from '../../pkg/engine.js';
-import { BUILTIN_BATCH_SIZE } from '../core/options.ts';
 import type { WriteTally } from '../databases/common/write.ts';
 import type { PlannedRequest } from '../databases/couch/planned-request.ts';
 import { Uploader } from '../databases/couch/upload/uploader.ts';
 import { asPouchDatabase, serverOf } from '../databases/open.ts';
-import { splitAtDesignDocs } from '../protocol/bulk-docs.ts';
+import { isDesignDocId } from '../protocol/paths.ts';
 import type { WholeDocument } from '../protocol/types.ts';
 import { createDeferred, onAbort, throwIfAborted } from '../util/async.ts';
 import type { Host } from './host.ts';
@@ -121,16 +120,13 @@ export class Upload {
   /** Resolves when the engine has ended the upload, or the signal aborts. */
   async #stage(): Promise<Cause | undefined> {
     const { pass, tally, positions, signal } = this.#options;
-    const uploader = this.#uploader;
-    const groupSize = this.#host.context.options.batch_size ?? BUILTIN_BATCH_SIZE;
-    const sections = uploader ? splitAtDesignDocs(tally.documents, groupSize) : [];
-    const starts = new Set(sections.map(([first]) => first));
     this.#staged = this.#documents.filter(({ leaves }) => tally.isUnresolved(leaves[0]));
     const facts = this.#staged.flatMap(({ leaves }) => [
       positions.get(leaves[0]._id) ?? -1,
-      uploader?.measure(leaves) ?? 0,
+      this.#uploader?.measure(leaves) ?? 0,
       Number(leaves.some((doc) => doc._attachments)),
-      Number(starts.has(leaves)),
+      Number(isDesignDocId(leaves[0]._id)),
+      Number(leaves.some((doc) => doc.validate_doc_update)),
     ]);
     this.#ended = createDeferred();
     const removeListener = onAbort(signal, () => this.end());

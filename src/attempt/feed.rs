@@ -12,7 +12,7 @@ use crate::link::{FailedPage, PageSizer, SharedLink};
 use crate::messages::{Instruction, Listing, PageEnd};
 use crate::request::{PageKind, PageRequest, Side};
 use crate::retry_policy::repeat_delay;
-use crate::settings::{Settings, SourceTraits};
+use crate::settings::{BUILTIN_BATCH_SIZE, Settings, SourceTraits};
 use crate::time::{Duration, Timestamp};
 use crate::timeouts::{LONG_POLL_INTERVAL, Timeout};
 
@@ -28,6 +28,10 @@ const DEFAULT_SEQ_INTERVAL: usize = 250;
 
 /// How long large pages are avoided after one has failed. One failure in that time is cheap.
 const LARGE_PAGE_PAUSE: Duration = Duration::from_secs(10 * 60);
+
+/// A pull requests its first documents once this many rows have arrived, at the cost of an extra
+/// batch. A feed that PouchDB would replicate in one batch is not divided.
+const EARLY_ROWS: usize = BUILTIN_BATCH_SIZE + 1;
 
 const UNAUTHORIZED: u16 = 401;
 
@@ -161,6 +165,7 @@ impl Feed {
             kind,
             limit,
             seq_interval,
+            early_rows: (settings.is_target_local && self.scanned_count == 0).then_some(EARLY_ROWS),
             max_bytes: (is_large || settings.feed.has_docs).then(|| 2 * page_bytes(&settings)),
             timeout,
             server_timeout: (is_long_poll && history.is_buffered).then(|| timeout * 4 / 5),

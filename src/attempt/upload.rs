@@ -9,6 +9,7 @@ use crate::context::Context;
 use crate::lane::{Delivery, Lane, Load, Selection, Verdict};
 use crate::messages::{Cause, Position, RowFlags, StagedDocument};
 use crate::request::{Item, Method, Request, Traffic};
+use crate::settings::Settings;
 
 /// What an upload needs from the host next.
 pub(super) enum UploadStep {
@@ -33,8 +34,9 @@ impl Upload {
         context: &Context,
     ) -> Self {
         let mut lane = Lane::new(Traffic::Writes, is_background, context);
+        let starts = section_starts(&documents, &context.settings);
         for (item, document) in (0..).zip(&documents) {
-            if document.starts_request {
+            if starts.contains(&(item as usize)) {
                 lane.start_section();
             }
             lane.enqueue(item, Method::Write, document.bytes, context.now);
@@ -126,4 +128,20 @@ impl Upload {
         }
         request
     }
+}
+
+/// Returns the documents that must not share a request with earlier ones. With PouchDB, a design
+/// document validates the documents from the next group on. So a section ends with its group, and
+/// starts with the validator, to make it likely that they share a request.
+fn section_starts(documents: &[StagedDocument], settings: &Settings) -> Vec<usize> {
+    let mut starts = Vec::new();
+    for (index, document) in documents.iter().enumerate() {
+        if document.is_design && !settings.is_target_local && starts.last() <= Some(&index) {
+            if document.has_validator {
+                starts.push(index);
+            }
+            starts.push((index + 1).next_multiple_of(settings.group_size()));
+        }
+    }
+    starts
 }

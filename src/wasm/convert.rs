@@ -235,6 +235,7 @@ impl Serialize for Request {
             bulk_get_path: Option<String>,
             timeout_ms: f64,
             max_response_bytes: Option<f64>,
+            max_upload_bytes: Option<f64>,
         }
         let plan = RequestPlan {
             id: self.id,
@@ -244,6 +245,7 @@ impl Serialize for Request {
             bulk_get_path: self.bulk_get_path(),
             timeout_ms: to_millis(self.timeout),
             max_response_bytes: self.max_response_bytes.map(|bytes| bytes as f64),
+            max_upload_bytes: self.max_upload_bytes.map(|bytes| bytes as f64),
         };
         plan.serialize(serializer)
     }
@@ -257,6 +259,7 @@ impl Serialize for PageRequest {
             kind: PageKind,
             limit: f64,
             seq_interval: Option<f64>,
+            early_rows: Option<f64>,
             max_bytes: Option<f64>,
             timeout_ms: f64,
             server_timeout_ms: Option<f64>,
@@ -266,6 +269,7 @@ impl Serialize for PageRequest {
             kind: self.kind,
             limit: self.limit as f64,
             seq_interval: self.seq_interval.map(|rows| rows as f64),
+            early_rows: self.early_rows.map(|rows| rows as f64),
             max_bytes: self.max_bytes.map(|bytes| bytes as f64),
             timeout_ms: to_millis(self.timeout),
             server_timeout_ms: self.server_timeout.map(to_millis),

@@ -90,12 +90,14 @@ export interface RequestPlan {
   bulkGetPath: string | undefined;
   timeoutMs: number;
   maxResponseBytes: number | undefined;
+  maxUploadBytes: number | undefined;
 }
 
 export interface PagePlan {
   kind: 'page' | 'builtinPage' | 'largePage' | 'repeatedStart' | 'longPoll' | 'poll';
   limit: number;
   seqInterval: number | undefined;
+  earlyRows: number | undefined;
   maxBytes: number | undefined;
   timeoutMs: number;
   serverTimeoutMs: number | undefined;

@@ -78,6 +78,8 @@ pub(crate) struct Harness {
     pub(crate) doc_bytes: u64,
     /// The documents of a local source that have a large file.
     pub(crate) large_rows: Range<Item>,
+    /// The rows that are design documents, each with whether it has a validator.
+    pub(crate) design_docs: Vec<(Position, bool)>,
     pub(crate) cut_off: Vec<RequestId>,
     pub(crate) avoided: Vec<Method>,
     setup: Setup,
@@ -122,6 +124,7 @@ impl Harness {
             health: Health::Responding,
             doc_bytes: 100,
             large_rows: 0..0,
+            design_docs: Vec::new(),
             cut_off: Vec::new(),
             avoided: Vec::new(),
             setup,
@@ -365,6 +368,8 @@ impl Harness {
         let to_staged = |&position| StagedDocument {
             position: Some(position),
             bytes: self.setup.item_bytes.into(),
+            is_design: self.design_docs.iter().any(|&(row, _)| row == position),
+            has_validator: self.design_docs.contains(&(position, true)),
             ..StagedDocument::default()
         };
         if self.setup.kind == Kind::Write {

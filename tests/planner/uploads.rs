@@ -195,3 +195,16 @@ fn limits_the_parallel_diffs() {
     // CouchDB locks an account after five failed logins.
     assert!((2..5).contains(&harness.poll_requests().len()));
 }
+
+#[test]
+fn a_design_document_ends_its_request_with_its_group_and_a_validator_starts_one() {
+    let sizes_with = |design_docs: &[_]| {
+        let mut harness = sending(Kind::Write, 350, 10);
+        harness.design_docs = design_docs.to_vec();
+        sizes_of(&harness.serve_with(Harness::respond))
+    };
+    assert_eq!(sizes_with(&[]), [350]);
+    assert_eq!(sizes_with(&[(130, false)]), [200, 150]);
+    assert_eq!(sizes_with(&[(130, true), (140, true)]), [130, 70, 150]);
+    assert_eq!(sizes_with(&[(99, false), (100, true)]), [100, 100, 150]);
+}

@@ -388,7 +388,7 @@ impl<'a, 'b> Host<'a, 'b> {
                 position: Some(position),
                 bytes,
                 has_files: file_bytes > 0,
-                starts_request: false,
+                ..StagedDocument::default()
             }
         };
         let documents = positions.iter().map(to_staged).collect();

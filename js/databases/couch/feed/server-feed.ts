@@ -3,7 +3,6 @@
 
 import type { PagePlan, SourceTraits } from '../../../../pkg/engine.js';
 import { badShapeError } from '../../../core/errors.ts';
-import { BUILTIN_BATCH_SIZE } from '../../../core/options.ts';
 import { isAppError, isThrottled, mayBeOutage } from '../../../http/error-classes.ts';
 import { nextPollDelayMs, stopPolling, tryAcquireSlot } from '../../../http/longpoll-slots.ts';
 import { isWrapped } from '../../../pouchdb-internals/wrappers.ts';
@@ -33,15 +32,7 @@ import { feedContextOf, requestChanges } from './feed-request.ts';
 import { RepeatedStart } from './repeated-start.ts';
 import { WrappedFeed } from './wrapped-feed.ts';
 
-/**
- * The first documents are requested once this many rows have arrived. A feed that PouchDB would
- * replicate in one batch is not divided.
- */
-const FIRST_LISTING_ROWS = BUILTIN_BATCH_SIZE + 1;
-
 export interface ServerFeedOptions extends FeedOptions, RequestObservers {
-  /** List the first rows of a backlog early, at the cost of an extra batch. */
-  hurriesFirstRows: boolean;
   onRows: (listing: Listing) => void;
 }
 
@@ -177,7 +168,6 @@ export class ServerFeed {
   }
 
   async #request(plan: PagePlan, signal: AbortSignal): Promise<Omit<PageEnd, 'traits'>> {
-    const { hurriesFirstRows } = this.#options;
     const isLive = plan.kind === 'longPoll' || plan.kind === 'poll';
     const isLarge = plan.kind === 'largePage' || plan.kind === 'repeatedStart';
     throwIfAborted(signal);
@@ -191,9 +181,7 @@ export class ServerFeed {
       plan,
       since: plan.kind === 'repeatedStart' ? 0 : (this.#scannedSeq ?? this.#lastSeq),
       getAwaitedCount: () =>
-        hurriesFirstRows && this.#receivedCount === 0 && this.#totalCount
-          ? FIRST_LISTING_ROWS
-          : undefined,
+        this.#receivedCount === 0 && this.#totalCount ? plan.earlyRows : undefined,
       onRows: (rows) => {
         this.#options.failures?.recordSuccess('feed');
         rowCount += rows.length;
