@@ -3,21 +3,15 @@
 // skips nothing.
 
 import { throwIfSet } from '../core/errors.ts';
-import { BUILTIN_BATCH_SIZE, requestedBatchSize } from '../core/options.ts';
 import type { WriteTally } from '../databases/common/write.ts';
 import { asPouchDatabase } from '../databases/open.ts';
-import { nextPageRows } from '../databases/pouch/page-size.ts';
-import { PouchFeed } from '../databases/pouch/pouch-feed.ts';
 import { allMissing, missingInFeedOrder } from '../protocol/diff-result.ts';
 import { toRevsDiffRequest } from '../protocol/revisions.ts';
-import { awaitLater, throwIfAborted } from '../util/async.ts';
-import { feedOptionsOf } from './feeds.ts';
+import { throwIfAborted } from '../util/async.ts';
+import { PlainBatches } from './plain-batches.ts';
 import { PlainReader, type ReadPart } from './plain-reader.ts';
 import type { Batch, Observer, SideTransfers, Transfer, TransferOptions } from './types.ts';
 import { settledIdsOf, writeDocuments } from './write.ts';
-
-/** The most changes in a page, unless the app sets `batch_size`. */
-const MAX_PAGE_ROWS = 1_000;
 
 export class PlainLoop implements Transfer {
   readonly #options: TransferOptions;
@@ -32,36 +26,21 @@ export class PlainLoop implements Transfer {
   }
 
   async run(observer: Observer): Promise<void> {
-    const { context, list, guard, signal } = this.#options;
-    const { source, target, options } = context;
+    const { list, guard } = this.#options;
     this.#observer = observer;
     if (list) return this.#transfer({ changes: list, lastSeq: 0, pending: null, isEnd: false });
 
     await this.#reader.start();
-    const feedOptions = feedOptionsOf(this.#options, { signal });
-    const feed = new PouchFeed(asPouchDatabase(source), feedOptions);
-    const isPush = target.isRemote && !source.isRemote;
-    let rows = isPush ? BUILTIN_BATCH_SIZE : MAX_PAGE_ROWS;
-    const readPage = () =>
-      feed.next(
-        requestedBatchSize(options) ?? (this.#reader.isCareful ? BUILTIN_BATCH_SIZE : rows),
-      );
-    let nextPage: Promise<Batch> | undefined;
-    let hasReachedEnd = false;
-    while (!hasReachedEnd || feedOptions.isLive || feed.hasRows) {
+    const batches = new PlainBatches(this.#options);
+    while (!batches.isOver) {
       if (guard?.isInDoubt) throw guard.createError();
-      if (hasReachedEnd && !feed.hasRows) observer.checkpoints?.idle();
-      const batch = await (nextPage ?? readPage());
-      hasReachedEnd ||= batch.isEnd;
-      const isAlone = hasReachedEnd || this.#reader.isCareful;
-      // In a push, the time for a full page decides the size of the next one.
-      const isTimed = isPush && batch.changes.length === rows;
-      // The local feed of a busy app only ends if two reads follow each other at once.
-      const readsAhead = source.isRemote || (!nextPage && !isTimed);
-      nextPage = readsAhead && !isAlone ? awaitLater(readPage()) : undefined;
+      if (batches.isIdle) observer.checkpoints?.idle();
+      const { isCareful } = this.#reader;
+      const batch = await batches.next(isCareful);
       const startedAt = performance.now();
       await this.#transfer(batch);
-      if (isPush) rows = Math.min(MAX_PAGE_ROWS, nextPageRows(rows, performance.now() - startedAt));
+      batches.recordDuration(performance.now() - startedAt);
+      const isAlone = batches.hasReachedEnd || isCareful;
       const isAwaited = batch.isEnd || (isAlone && batch.changes.length > 0);
       await observer.checkpoints?.advance({ isAwaited });
       observer.checkpoints?.save();
