@@ -220,7 +220,11 @@ impl Attempt {
             return true;
         }
         // What was skipped has been begun too, and the second pass needs the end of the feed.
-        let stops = self.has_outage && self.second.is_empty() && self.first.is_between_batches();
+        // PouchDB gets one batch further in each attempt, even if it can write no checkpoint.
+        let stops = self.has_outage
+            && self.second.is_empty()
+            && self.finished_batches > 0
+            && self.first.is_between_batches();
         if stops && self.course == Course::Running {
             self.course = Course::Draining;
         }
