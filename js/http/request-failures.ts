@@ -3,6 +3,7 @@
 import { hasStatus } from '../core/errors.ts';
 import { startTimeout, type Timer } from '../platform/timers.ts';
 import { mayBeOutage } from './error-classes.ts';
+import { MAX_RETRY_DELAY_MS, retryAfterOf } from './retry-after.ts';
 
 /** The time for quiet repeats. With it, the app is told within five seconds. */
 const QUIET_MS = 4_000;
@@ -44,6 +45,7 @@ export class RequestFailures {
   #isReported = false;
   #outageCount = 0;
   #outageError: unknown;
+  #outageAt = 0;
 
   constructor(options: RequestFailuresOptions) {
     this.#options = options;
@@ -62,6 +64,12 @@ export class RequestFailures {
   /** The error that has last raised {@link outageCount}. */
   get outageError(): unknown {
     return this.#outageError;
+  }
+
+  /** Returns what is left of the delay that the server has asked for. The planner may have waited. */
+  remainingDelayMs(error: unknown): number {
+    const waitedMs = error === this.#outageError ? performance.now() - this.#outageAt : 0;
+    return Math.min(retryAfterOf(error) ?? 0, MAX_RETRY_DELAY_MS) - waitedMs;
   }
 
   /** Whether a request has failed, and none of its kind has succeeded since. */
@@ -93,6 +101,7 @@ export class RequestFailures {
   recordOutage(error: unknown): void {
     this.#outageCount += 1;
     this.#outageError = error;
+    this.#outageAt = performance.now();
   }
 
   /** Tells the app at once. */

@@ -14,7 +14,6 @@ import { isLocal, isPlainRemote } from '../databases/open.ts';
 import { backoffOf, MIN_WORK_DELAY_MS } from '../http/backoff.ts';
 import { isNetworkError, isTimeout, mayBeOutage } from '../http/error-classes.ts';
 import { RequestFailures } from '../http/request-failures.ts';
-import { MAX_RETRY_DELAY_MS, retryAfterOf } from '../http/retry-after.ts';
 import { isKnownToBeDeleted } from '../pouchdb-internals/adapters/idb-identity.ts';
 import { isLive } from '../pouchdb-internals/members.ts';
 import type { EventStream } from '../transfer/events.ts';
@@ -234,8 +233,7 @@ export class Replicator {
     if (this.#hasStopped) return;
 
     this.#lastBackoffMs = backoffOf(options, log)(this.#lastBackoffMs);
-    const requestedMs = Math.min(retryAfterOf(error) ?? 0, MAX_RETRY_DELAY_MS);
-    const delayMs = Math.max(this.#lastBackoffMs, requestedMs, minDelayMs);
+    const delayMs = Math.max(this.#lastBackoffMs, failures.remainingDelayMs(error), minDelayMs);
     log.debug(`Starting the next attempt in ${delayMs} ms`);
     await this.#retryRequested.wait(undefined, delayMs);
     for (const remote of [source, target].filter(isPlainRemote)) remote.forgetId();
