@@ -102,12 +102,13 @@ export class PlainLoop implements Transfer {
 
   async #store({ docs, ids }: ReadPart, batch: Batch, unsettledIds: Set<string>): Promise<void> {
     const { context, signal } = this.#options;
+    const { options, failures } = context;
     const { restoreAttachments } = this.#sideTransfers;
     const laterCount = unsettledIds.size - ids.size;
     const pending = batch.pending === null ? null : batch.pending + laterCount;
     const part = { batch, docs, pending, hasMore: laterCount > 0, coversBatch: laterCount === 0 };
     await this.#observer.store?.(part, async ({ onConfirmed, skipsIndexPause } = {}) => {
-      const request = { ...context.options, restoreAttachments, skipsIndexPause, signal };
+      const request = { ...options, failures, restoreAttachments, skipsIndexPause, signal };
       const send = async (tally: WriteTally) => {
         const { documents } = tally;
         if (documents.length === 0) return;

@@ -34,6 +34,8 @@ export interface WriteRequest extends Pick<ReplicateOptions, 'timeout'> {
   restoreAttachments: (docs: Doc[], signal: AbortSignal) => Promise<boolean>;
   /** Is called when the write has got its turn. */
   onBegin?: () => void;
+  /** Those of the direction that writes. Its failure need not interrupt the other one. */
+  failures?: RequestFailures | undefined;
 }
 
 export interface WriteResult {

@@ -10,6 +10,7 @@ import {
   mayBeOutage,
 } from '../../http/error-classes.ts';
 import { Liveness } from '../../http/liveness.ts';
+import type { RequestFailures } from '../../http/request-failures.ts';
 import { captureZone } from '../../platform/timers.ts';
 import { getHttpOrigin } from '../../pouchdb-internals/builtin-code.ts';
 import type { Method, PouchInstance } from '../../pouchdb-internals/members.ts';
@@ -102,7 +103,7 @@ export class PlainDatabase extends RemoteDatabase implements PouchSource {
 
   async #request<T>(
     operation: () => PromiseLike<T>,
-    { isUpload }: { isUpload: boolean },
+    { isUpload, failures }: { isUpload: boolean; failures?: RequestFailures | undefined },
   ): Promise<T> {
     this.#pendingCallCount += 1;
     try {
@@ -111,7 +112,7 @@ export class PlainDatabase extends RemoteDatabase implements PouchSource {
       if (!isString(result)) this.liveness.recordResponse();
       return result;
     } catch (error) {
-      this.#recordFailure(error);
+      this.#recordFailure(error, failures);
       // A browser hides a 413 without CORS headers, so only the next request shows an outage.
       if (!isUpload) this.liveness.recordError(error);
       throw error;
@@ -218,7 +219,12 @@ export class PlainDatabase extends RemoteDatabase implements PouchSource {
     throwIfAborted(request.signal);
     if (!this.#adapter || !this.isUnmodified('bulkDocs'))
       return this.#write(prepareBulkDocs(this, docs, request));
-    const results = await this.#post(this.#adapter, docs.map(copyForUpload), false);
+    const results = await this.#post(
+      this.#adapter,
+      docs.map(copyForUpload),
+      false,
+      request.failures,
+    );
     return findRejections(results, docs, this.#contextOf('Writing documents'));
   }
 
@@ -245,10 +251,15 @@ export class PlainDatabase extends RemoteDatabase implements PouchSource {
     return this.call(() => this.#runInZone(operation));
   }
 
-  #post(adapter: PouchInstance, docs: NewDoc[], newEdits: false | undefined): Promise<unknown> {
+  #post(
+    adapter: PouchInstance,
+    docs: NewDoc[],
+    newEdits: false | undefined,
+    failures?: RequestFailures,
+  ): Promise<unknown> {
     const post = () =>
       fromCallback((callback) => adapter._bulkDocs({ docs }, { new_edits: newEdits }, callback));
-    return this.#request(post, { isUpload: true });
+    return this.#request(post, { isUpload: true, failures });
   }
 
   /** Whether PouchDB may have taken parts of the password for the host or the path. */
@@ -257,12 +268,13 @@ export class PlainDatabase extends RemoteDatabase implements PouchSource {
     return hasMalformedCredentials(pouch.name) || redactedUrl(pouch) !== canonicalUrl(pouch);
   }
 
-  #recordFailure(error: unknown): void {
+  /** @param failures - Those of the direction that has sent the request, if that is known. */
+  #recordFailure(error: unknown, failures?: RequestFailures): void {
     // The end of an attempt cancels its feed, which is no sign of an outage.
     if (isCancelled(error)) return;
     markAsNetworkError(error);
     if (isThrottled(error)) this.slowDown();
-    if (mayBeOutage(error)) this.liveness.recordOutage(error);
+    if (mayBeOutage(error)) (failures ?? this.liveness).recordOutage(error);
     const mayShowPassword = this.#mayBeMisparsed && messageOf(error).includes('://');
     if (mayShowPassword && isRecord(error)) hideMisparsedUrl(error, redactedUrl(this.pouch));
   }
