@@ -15,6 +15,7 @@
 import pLimit from 'p-limit';
 import type { LocalDatabase } from '../../databases/local/local-database.ts';
 import { readLocalDoc, removeLocalDoc, upsertLocalDoc } from '../../databases/local/plugin-docs.ts';
+import { RevisionSet } from '../../protocol/revision-set.ts';
 import { UNFILTERED_SCOPE } from '../../protocol/scope.ts';
 import type { NewDoc, RevisionRef } from '../../protocol/types.ts';
 import { isArrayOf, isNumber } from '../../util/guards.ts';
@@ -123,7 +124,12 @@ export class UploadRecordStore {
       if (state.missing.size > 0) {
         const ids = new Set([...present, ...missing].map(({ id }) => id));
         const related = flatMap(Array.from(ids), (id) => state.missing.recordsOf(id));
-        await this.#removeNonLeaves(state, related);
+        // Each attempt of a failing push lists the same revisions.
+        const listed = new RevisionSet(missing);
+        await this.#removeNonLeaves(
+          state,
+          related.filter((record) => !listed.has(record)),
+        );
       }
 
       const hasRoom = addMissing(state, missing, scope, rangeStart);

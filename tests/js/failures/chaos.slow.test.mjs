@@ -57,6 +57,10 @@ const SEEDS_BY_SITUATION = {
   'diffs that keep breaking, without `retry`': 1524,
   'a refused note behind photos': 1544,
   'a captive portal for the uploads of a plain push': 1662,
+  'a new device cannot read the checkpoint of the server': 1568,
+  'express-pouchdb asks for a pause': 1386,
+  'the uploads of a plain sync break while its pull searches the feed': 1302,
+  'each attempt of a plain push fails with the same notes': 1112,
 };
 
 for (const [situation, seed] of Object.entries(SEEDS_BY_SITUATION)) {
