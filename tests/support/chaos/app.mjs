@@ -1,6 +1,7 @@
 // One run of an app on a device, from launch to kill. It has its own instances of PouchDB and of
 // the plugin, so nothing but the local database survives a restart.
 
+import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { finished, Readable } from 'node:stream';
@@ -201,10 +202,15 @@ export class App {
     this.#fetchFailsUntil = Date.now() + durationMs;
   }
 
-  /** Makes the writes of a replication succeed without changing the local database. */
+  /**
+   * Makes the writes of a replication succeed without changing the local database, unless they would
+   * store a wrong photo. Behind a gateway that decodes paths, PouchDB gets that of `a b` for `a+b`.
+   */
   discardWrites() {
-    this.db._bulkDocs = (_request, _options, callback) =>
-      this.#delayWrite(() => callback(null, []));
+    this.db._bulkDocs = ({ docs }, _options, callback) => {
+      const error = docs.some(hasWrongPhoto) ? new Error('A photo has other data') : null;
+      this.#delayWrite(() => callback(error, []));
+    };
     this.db._putLocal = ({ _id: id }, ...rest) => {
       const callback = rest.at(-1);
       this.#delayWrite(() => callback(null, { ok: true, id, rev: '0-1' }));
@@ -399,4 +405,14 @@ function compileModule(path, parameterNames) {
     compiledModules.set(key, compileFunction(source, parameterNames, { filename: path }));
   }
   return compiledModules.get(key);
+}
+
+/** The digest of a photo is that of its data, because the server does not compress it. */
+function hasWrongPhoto({ _attachments: attachments = {} }) {
+  return Object.values(attachments).some(
+    ({ content_type: type, data, digest }) =>
+      type === 'image/jpeg' &&
+      Buffer.isBuffer(data) &&
+      digest !== `md5-${hash('md5', new Uint8Array(data), 'base64')}`,
+  );
 }
