@@ -280,7 +280,8 @@ export class Reporter implements Observer, CheckpointObserver {
     });
     if (isEnd && !direction.isPush) this.#pushWait = awaitLater(this.#waitForPush());
     if (failure || !this.#options.transfer.hasSkipped) return;
-    // No checkpoint follows.
+    // No checkpoint follows, but the second pass, whose files would slow down reading the notes.
+    await this.#pushWait;
     if (isEnd) this.#markCaughtUp();
     this.#attempt.enter('reading');
   }

@@ -3,9 +3,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { makeFileDoc, setupServer } from '../../support/fixtures.mjs';
+import { getPouchVariants } from '../../support/parity.mjs';
+import { createLocalDb } from '../../support/pouchdb.mjs';
 import { waitFor, waitForEvent } from '../../support/record-events.mjs';
 import { DOC_COUNT, startSlowSync } from '../../support/slow-first-sync.mjs';
 import '../../support/virtual-time.mjs';
+
+const { builtin, withWasm } = getPouchVariants(9);
 
 const TEST_OPTIONS = { timeout: 60_000 };
 
@@ -55,4 +60,28 @@ test('the pull writes nothing while the push reads past its documents', TEST_OPT
 
   assert.ok(writtenCounts.length > 1, 'the push should need several queries');
   assert.equal(new Set(writtenCounts).size, 1);
+});
+
+test('with `filesLast`, files wait until the push has read the notes', TEST_OPTIONS, async (t) => {
+  const { couch, url } = await setupServer(t, { docs: DOC_COUNT, roundTripMs: 20 });
+  await new builtin(url).put(makeFileDoc('file', 300_000));
+  couch.clearLog();
+  const db = createLocalDb(t, withWasm);
+  const sync = db.sync(url, { live: true, fastSync: { filesLast: true } });
+  t.after(() => sync.cancel());
+  await waitForEvent(sync, 'change');
+  const { _changes } = db;
+  const downloadCounts = [];
+  t.mock.method(db, '_changes', (options) => {
+    if (options.continuous) return _changes.call(db, options);
+    setTimeout(() => {
+      downloadCounts.push(couch.countRequests(/\/file\//));
+      _changes.call(db, options);
+    }, 1_500);
+  });
+
+  await waitForEvent(sync.pull, 'change', ({ docs_written }) => docs_written > DOC_COUNT);
+
+  assert.deepEqual(new Set(downloadCounts), new Set([0]));
+  assert.equal(couch.countRequests(/\/file\//), 1);
 });
