@@ -93,7 +93,7 @@ export class PlainLoop implements Transfer {
     await this.#observer.compared?.(batch, { missing, failed: [] });
     if (task === 'compare') return;
 
-    await this.#reader.read(changes, missing, async (part) => {
+    await this.#reader.read(batch, missing, async (part) => {
       if (part.docs.length > 0) await this.#store(part, batch, unsettledIds);
       for (const id of part.ids) unsettledIds.delete(id);
       throwIfSet(part.error);

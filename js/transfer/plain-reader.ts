@@ -15,7 +15,7 @@ import { throwIfAborted } from '../util/async.ts';
 import { utf8Length } from '../util/json.ts';
 import { chunksOf, groupBy } from '../util/lists.ts';
 import { findRemovals } from './removals.ts';
-import type { SideTransfers, TransferOptions } from './types.ts';
+import type { Batch, SideTransfers, TransferOptions } from './types.ts';
 import { errorOf, isReadFailure, isWithheldByApp, recordOmissions } from './undelivered.ts';
 
 /** The app's own `bulkGet` was written for PouchDB, which has at most two calls at a time. */
@@ -68,7 +68,7 @@ export class PlainReader {
 
   /** Passes the parts of a batch to `store`, in their order. */
   async read(
-    changes: Change[],
+    { changes, rowBytes = 0 }: Batch,
     missing: RevisionSet,
     store: (part: ReadPart) => Promise<void>,
   ): Promise<void> {
@@ -84,7 +84,9 @@ export class PlainReader {
     const maxWriteBytes = Math.min(this.#maxBytes, maxUploadBytes);
     const ready: Group[] = [];
     while (unread.length > 0) {
-      const maxCount = this.isCareful ? 0 : this.#changesPerRead;
+      const maxCount = this.isCareful
+        ? 0
+        : Math.min(this.#changesPerRead, this.#maxBytes / rowBytes);
       const listed = takeWithin(unread, maxCount, ({ length }) => length);
       ready.push(...(await this.#readGroups(listed, missing)));
       const mayGrow = () =>

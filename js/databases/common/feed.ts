@@ -61,6 +61,8 @@ export interface ChangesPage {
   isEnd: boolean;
   /** Only with `isEnd`: there are more changes, but `maxTailReads` was reached. */
   isTruncated?: boolean;
+  /** If the rows have included their documents, the size to expect for each. */
+  rowBytes?: number;
 }
 
 /** Rows of a feed that have passed the wrappers and the filter. */

@@ -49,6 +49,8 @@ export interface QueriedPage {
   rowCount: number;
   /** The sequence after which the next page starts. */
   lastSeq: Seq;
+  /** The average size of a row in the query with the largest ones, or 0 if they were not measured. */
+  rowBytes: number;
 }
 
 export class PageQuery {
@@ -65,7 +67,7 @@ export class PageQuery {
   /** Reads `maxRows` rows, or fewer at the end of the feed. */
   async read(since: Seq, maxRows: number): Promise<QueriedPage> {
     const { changesOptions, maxQueryRows, filter, query } = this.#options;
-    const page: QueriedPage = { changes: [], rowCount: 0, lastSeq: since };
+    const page: QueriedPage = { changes: [], rowCount: 0, lastSeq: since, rowBytes: 0 };
     while (page.rowCount < maxRows) {
       const limit = Math.min(maxRows - page.rowCount, maxQueryRows, this.#fittingRows);
       const range = { since: page.lastSeq, limit, batch_size: limit, return_docs: true };
@@ -78,6 +80,7 @@ export class PageQuery {
         const rowBytes = totalJsonLength(emitted) / emitted.length;
         const rows = Math.round(TARGET_QUERY_BYTES / rowBytes);
         this.#fittingRows = Math.min(Math.max(1, rows), MAX_FITTING_ROWS);
+        page.rowBytes = Math.max(page.rowBytes, rowBytes);
       }
       for (const change of emitted.filter(filter)) page.changes.push(change);
       page.rowCount += results.length;

@@ -116,7 +116,10 @@ export class PouchFeed {
     this.#pending = null;
     const maxRows = Math.min(limit, this.#slowPageRows);
     const startedAt = performance.now();
-    const { changes, rowCount, lastSeq } = await this.#pageQuery.read(this.#since, maxRows);
+    const { changes, rowCount, lastSeq, rowBytes } = await this.#pageQuery.read(
+      this.#since,
+      maxRows,
+    );
     if (rowCount < maxRows) this.#tailReadsLeft -= 1;
     else if (this.#slowPageRows < Infinity)
       this.#slowPageRows = Math.min(limit, nextPageRows(maxRows, performance.now() - startedAt));
@@ -128,7 +131,7 @@ export class PouchFeed {
     if (isEnd) this.#phase = 'caughtUp';
     // A local feed has to notice the edits that are made while the last batches are written.
     if (isEnd && isLive && !source.isRemote) void this.#deferAndListen();
-    return { changes, lastSeq, pending: this.#pending, isEnd };
+    return { changes, lastSeq, pending: this.#pending, isEnd, rowBytes };
   }
 
   /** This tab's next write may have a lower sequence than the checkpoint. */

@@ -163,6 +163,18 @@ for (const isLive of [false, true]) {
   });
 }
 
+test('without the engine, a feed with documents shows that a download must be smaller', async (t) => {
+  const { url } = await setupServer(t, { docs: [...makeDocs(100), ...makeLargeDocs()] });
+  const db = createLocalDb(t, withoutWasm);
+  const held = trackHeld(countParsed(t, docsOfBulkGetRow));
+  slowDownWrites(db, held.release);
+
+  const result = await db.replicate.from(url, { filter: () => true, fastSync });
+
+  assert.equal(result.docs_written, 100 + LARGE_DOC_COUNT);
+  assert.equal(held.peak, 100);
+});
+
 test('drops the documents that `query_params` adds to the feed', async (t) => {
   const { url } = await setupServer(t, { docs: 5 });
   const rows = [];
