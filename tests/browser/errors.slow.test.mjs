@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { assertSameError, BROWSER_FAILURES, NOTES, REQUESTS } from '../support/failures.mjs';
 import { setupServer } from '../support/fixtures.mjs';
-import { inEachBrowser } from './support/browsers.mjs';
+import { inEachBrowser, optionsForResets } from './support/browsers.mjs';
 import { openTab } from './support/harness.mjs';
 
 inEachBrowser((browser) => {
@@ -12,7 +12,10 @@ inEachBrowser((browser) => {
     const tab = await openTab(t, browser);
 
     async function replicateAndCatch(dbName, { direction, when }, { action }) {
-      const { couch, database, url } = await setupServer(t, { docs: 1 });
+      const { couch, database, url } = await setupServer(t, {
+        docs: 1,
+        ...optionsForResets(browser),
+      });
       await tab.call('open', dbName, browser.adapters[0]);
       // PouchDB only reports the errors of `_bulk_get` once it knows that the server supports it.
       await tab.call('replicate', dbName, 'pull', url);

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
 import { assertSameDatabase, takeServerSnapshot } from '../support/snapshot.mjs';
-import { inEachBrowser, requiresIdb } from './support/browsers.mjs';
+import { inEachBrowser, optionsForResets, requiresIdb } from './support/browsers.mjs';
 import { openSite, openTab, waitUntil } from './support/harness.mjs';
 
 const ADAPTER = 'indexeddb';
@@ -168,7 +168,10 @@ inEachBrowser((browser) => {
   });
 
   test(`${browser.name}: a live sync recovers from an outage, and sends no requests after cancel()`, async (t) => {
-    const { couch, database, url } = await setupServer(t, { docs: 30 });
+    const { couch, database, url } = await setupServer(t, {
+      docs: 30,
+      ...optionsForResets(browser),
+    });
     const tab = await openTab(t, browser);
     /** @param {number} count */
     const waitForLocalDocs = (count) =>

@@ -7,7 +7,7 @@ import http from 'node:http';
 import { test } from 'node:test';
 import { faults } from '../../tools/servers/fake-couchdb/index.mjs';
 import { makeDocs, setupServer } from '../support/fixtures.mjs';
-import { inEachBrowser } from './support/browsers.mjs';
+import { inEachBrowser, optionsForResets } from './support/browsers.mjs';
 import { openDevTools, openTab, waitUntil } from './support/harness.mjs';
 import { startPageServer } from './support/page-server.mjs';
 
@@ -189,7 +189,11 @@ inEachBrowser((browser) => {
   })) {
     test(`${browser.name}: with credentials in ${place}, outages and network changes add no failed login`, async (t) => {
       const users = { anna: { password, roles: ['_admin'] } };
-      const { couch, database } = await setupServer(t, { docs: 3, users });
+      const { couch, database } = await setupServer(t, {
+        docs: 3,
+        users,
+        ...optionsForResets(browser),
+      });
       const url = `${couch.url}/db`;
       const tab = await openTab(t, browser);
       if (place === 'a cookie') await tab.call('logIn', couch.url, 'anna', password);

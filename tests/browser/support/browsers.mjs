@@ -135,6 +135,18 @@ export function requiresIdb({ name, adapters }) {
 }
 
 /**
+ * Returns options for a server that resets connections instead of responding.
+ *
+ * If such a connection was used before, libsoup 3.2 sends the request again. Its
+ * `run_until_read_done` can then read freed memory, which crashes WebKit's network process.
+ *
+ * @param {BrowserSpec} browser
+ */
+export function optionsForResets({ name }) {
+  return { keepAlive: name !== 'WebKit' };
+}
+
+/**
  * Returns the path of a browser's executable, or throws if the browser is not installed.
  *
  * @param {import('../../../scripts/lib/browsers.mjs').BrowserId} id

@@ -219,6 +219,14 @@ describe('fake CouchDB: latency and idle timeout', () => {
     await request('/_up');
   });
 
+  test('without keepAlive, a response closes its connection', async () => {
+    couch.keepAlive = false;
+
+    const response = await request('/_up');
+
+    assert.equal(response.headers.get('connection'), 'close');
+  });
+
   test('idleTimeout closes idle connections', async () => {
     couch.idleTimeout = 20;
 

@@ -30,6 +30,7 @@ export { StaleNode, STALENESS_KINDS } from './stale-node.mjs';
  * @property {number} [roundTripMs] Round-trip time in milliseconds, added to every request.
  * @property {number} [idleTimeout] Milliseconds after which an idle connection is closed. The
  *   default, 0, keeps it open.
+ * @property {boolean} [keepAlive] If false, each connection serves only one request.
  * @property {string} [version] The version that the server reports.
  * @property {string} [uuid] The UUID that the server reports. Default: random.
  * @property {CorsConfig | boolean} [cors] By default, every origin is allowed.
@@ -99,6 +100,7 @@ export class FakeCouchDB {
   constructor(options) {
     this.roundTripMs = options.roundTripMs ?? 0;
     this.idleTimeout = options.idleTimeout ?? 0;
+    this.keepAlive = options.keepAlive ?? true;
     this.version = options.version ?? '3.5.2-ad30249';
     this.uuid = options.uuid ?? randomBytes(16).toString('hex');
     const corsOverrides = typeof options.cors === 'object' ? options.cors : {};
@@ -235,6 +237,7 @@ export class FakeCouchDB {
     const { socket } = req;
     const connection = this.#connections.get(socket) ?? { id: 0 };
     clearTimeout(connection.idleTimer);
+    res.shouldKeepAlive &&= this.keepAlive;
     const controller = new AbortController();
     const { signal } = controller;
     // Passing a reason avoids the cost of creating a DOMException for every request.
